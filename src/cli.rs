@@ -5,7 +5,7 @@
 //!   their HTTP requests over the control socket, from a single-threaded runtime on the calling thread.
 //! - `check`, `import`, `compare`, `route` and `realserver::setup` need no daemon. `plan` and `report` use the daemon if it runs.
 //! - `connections` reads the kernel, and gets only names from the daemon.
-//! - `migrate` switches between lvsd and another load balancer through systemd.
+//! - `migrate` switches between lvsd and another load balancer through `systemd`. Like `cluster`, it can make a machine a `member`.
 //! - `ipvs` emulates ipvsadm and bypasses clap.
 //!
 //! The doc comments of the clap types are the help texts and the manual pages.
@@ -31,6 +31,7 @@ mod help;
 mod import;
 mod ipvs;
 mod list;
+mod member;
 mod migrate;
 mod names;
 mod node_option;
@@ -43,6 +44,7 @@ mod report;
 mod route;
 mod run;
 mod status;
+mod systemd;
 mod watch;
 
 use std::ffi::OsString;
@@ -240,8 +242,9 @@ enum Command {
     Import(import::Options),
     /// Replace another program by lvsd, without an interruption for clients.
     ///
-    /// lvsd takes over the services and addresses that the program has added. In a cluster, run this on the witness first, then on the
-    /// directors without the VIP, and on its owner last.
+    /// lvsd takes over the services and addresses that the program has added. For a cluster, run this on the director that has the imported
+    /// file: it prints a command for each other machine, and then switches all of them. If all machines have the file and the keys, run it
+    /// on the directors without the VIP first, and on its owner last.
     Migrate(migrate::Options),
     /// Run as ipvsadm, with its options and output.
     #[command(disable_help_flag = true)]
@@ -257,6 +260,9 @@ enum Command {
     /// Run the daemon's programs that have `sandbox = false`. systemd starts this command.
     #[command(hide = true)]
     Executor,
+    /// Run each monitor of the VIPs, and print the failures as JSON. `lvsd migrate` starts this in a copy of the daemon's unit.
+    #[command(hide = true)]
+    TryMonitors { file: PathBuf },
     /// Write the manual pages of all commands, or print the first one.
     #[command(hide = true)]
     Man { directory: Option<PathBuf> },
@@ -349,6 +355,7 @@ fn dispatch(socket: PathBuf, node: Option<String>, command: Command) -> anyhow::
             clap_complete::generate(shell, &mut Arguments::command(), "lvsd", &mut io::stdout());
             Ok(ExitCode::SUCCESS)
         }
+        Command::TryMonitors { file } => migrate::try_monitors(&file),
         Command::Executor => executor::executor(),
         Command::Man { directory: Some(directory) } => write_manual_pages(Arguments::command(), &directory),
         Command::Man { directory: None } => print_manual_page(Arguments::command()),

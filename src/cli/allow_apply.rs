@@ -14,8 +14,8 @@ use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::sys::statvfs::{FsFlags, statvfs};
 
 use super::client::converse;
-use super::migrate::{property, systemctl};
 use super::output::{exit_status, print_json};
+use super::systemd::{property, systemctl};
 
 /// The unit of a witness gets no write access, since a witness keeps the received file in its state directory.
 const UNIT: &str = "lvsd.service";

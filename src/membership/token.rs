@@ -25,6 +25,19 @@ pub struct Token {
 }
 
 impl Token {
+    /// Makes a token that no daemon knows.
+    pub fn generate(director: KeyHash) -> std::io::Result<Self> {
+        Ok(Self { secret: crate::kernel::random()?, director })
+    }
+
+    /// Whether a text is this token. The secrets are compared in constant time.
+    #[must_use]
+    pub fn matches(&self, text: &str) -> bool {
+        let tag = hmac::sign(&hmac_key(&self.secret), &[]);
+        Self::parse(text)
+            .is_some_and(|other| hmac::verify(&hmac_key(&other.secret), &[], tag.as_ref()).is_ok())
+    }
+
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(PREFIX)?).ok()?;

@@ -59,6 +59,14 @@ pub struct Link {
     pub macvlan_parent: Option<u32>,
 }
 
+impl Link {
+    /// Whether this is a macvlan with the MAC address of a virtual router, which all routers of that group have (RFC 9568 section 7.3).
+    #[must_use]
+    pub const fn has_virtual_mac(&self) -> bool {
+        self.macvlan_parent.is_some() && matches!(self.mac, Some([0x00, 0x00, 0x5e, 0x00, 0x01 | 0x02, _]))
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
     Open,

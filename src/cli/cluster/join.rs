@@ -4,37 +4,32 @@
 //! cluster recognises a repetition. It writes `lvsd.toml` last, so a machine with that file lacks nothing but its start.
 
 mod checks;
-mod files;
 mod pair;
-mod start;
-mod state;
 
-use std::io::{self, BufRead};
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
-use std::path::{self, Path, PathBuf};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::anyhow;
 use clap::Args;
 use lvsd::cluster::peers::{Identity, pin_keys_of};
 use lvsd::config::edit::TieBreakHost;
-use lvsd::config::text::{decode, operand};
-use lvsd::config::{Cluster, Config, DEFAULT_PORT, Purpose, Role};
-use lvsd::daemon::node_name;
+use lvsd::config::text::operand;
+use lvsd::config::{Cluster, Config, Role};
 use lvsd::doctor::dynamic_links;
-use lvsd::kernel::interface_names;
 use lvsd::membership::joining::{Applicant, Joiner, Welcome};
-use lvsd::membership::token::Token;
 use lvsd::rollout::record_joined_file;
 
 use crate::cli::DEFAULT_CONFIG;
 use crate::cli::apply::print_result;
 use crate::cli::client::block_on;
+use crate::cli::member::invitation::{read_token, resolve};
+use crate::cli::member::start::Start;
+use crate::cli::member::state::{Backups, StateDirectory};
+use crate::cli::member::{Machine, files};
 use crate::cli::output::Format;
 use checks::Past;
 use pair::Wanted;
-use start::Start;
-use state::{Backups, StateDirectory};
 
 #[derive(Args)]
 pub(in crate::cli) struct Options {
@@ -66,38 +61,6 @@ pub(in crate::cli) struct Options {
     no_start: bool,
 }
 
-/// The machine on which the command runs.
-struct Machine {
-    name: String,
-    role: Role,
-    file: PathBuf,
-    state: StateDirectory,
-    /// The state directory of the other role, if there is one.
-    other_state: Option<StateDirectory>,
-}
-
-impl Machine {
-    fn states(&self) -> impl Iterator<Item = &StateDirectory> {
-        std::iter::once(&self.state).chain(&self.other_state)
-    }
-
-    /// Reads the cluster's file as the daemon will.
-    fn parse(&self, text: &[u8]) -> anyhow::Result<(Config, Cluster)> {
-        let config = self.state.access(|_| {
-            Config::parse_for(&Purpose::Node(self.name.clone()), &self.file, text).map_err(|report| {
-                anyhow!("the cluster's file has problems here; the files and programs that it names are not copied\n{report}")
-            })
-        })?;
-        let config = interface_names::resolve(config, &[]);
-        let has_this_node =
-            |cluster: &Cluster| cluster.node(&self.name).is_some_and(|node| node.role == self.role);
-        let cluster = config.cluster.clone().filter(has_this_node);
-        let cluster = cluster.context("the director has sent a file without this node")?;
-        checks::key_file(self, &cluster.keys)?;
-        Ok((config, cluster))
-    }
-}
-
 pub(super) fn join(
     socket: &Path,
     node: Option<&str>,
@@ -118,13 +81,8 @@ fn run(
     let token = read_token(&options.token)?;
     let director = resolve(&options.address)?;
     let role = if options.witness { Role::Witness } else { Role::Director };
-    let (state, other_state) =
-        StateDirectory::open(role).context("cannot use the state directory; run the command as root")?;
-    let identity =
-        state.access(Identity::open).context("this machine needs a node key; run the command as root")?;
-    let name = node_name(node)?.to_ascii_lowercase();
-    let machine =
-        Machine { name: name.clone(), role, file: path::absolute(&options.config)?, state, other_state };
+    let (machine, identity) = Machine::open(node, role, &options.config)?;
+    let name = machine.name.clone();
     let start = Start::choose(&machine, socket, options.no_start)?;
 
     let mut joiner = Joiner { director, token, role, identity };
@@ -251,50 +209,4 @@ fn next_step(config: &Config, cluster: &Cluster) -> String {
          With only two machines, repeat this command with `--tie-break`, which makes the gateway the witness."
     };
     step.to_owned()
-}
-
-fn read_token(argument: &str) -> anyhow::Result<Token> {
-    let text = if argument == "-" {
-        first_line(io::stdin().lock()).context("read the token from standard input")?
-    } else {
-        argument.to_owned()
-    };
-    Token::parse(&text).context(
-        "the token is incomplete or malformed; copy the whole command that `lvsd cluster token` has printed",
-    )
-}
-
-/// Reads no further than the line, so that a terminal needs no end of input.
-fn first_line(mut input: impl BufRead) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    input.read_until(b'\n', &mut bytes)?;
-    // In UTF-16LE, the second byte of the line feed is still unread, and the first alone is invalid.
-    Ok(decode(&bytes).trim_end_matches(char::REPLACEMENT_CHARACTER).to_owned())
-}
-
-fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
-    // A token must not reach a name server.
-    ensure!(Token::parse(address).is_none(), "the address of the director must come before the token");
-    if let Ok(ip) = address.parse() {
-        return Ok(SocketAddr::new(ip, DEFAULT_PORT));
-    }
-    let found = address.to_socket_addrs().or_else(|_| (address, DEFAULT_PORT).to_socket_addrs());
-    found.ok().and_then(|mut addresses| addresses.next()).with_context(|| {
-        format!("cannot find {address}; use the address that `lvsd cluster token` has printed")
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use lvsd::config::text::encode_like;
-
-    use super::*;
-
-    #[test]
-    fn a_token_from_a_file_can_have_any_encoding() {
-        for mark in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"] {
-            let file = encode_like(mark, "token\r\nmore");
-            assert_eq!(first_line(file.as_slice()).unwrap().trim(), "token");
-        }
-    }
 }

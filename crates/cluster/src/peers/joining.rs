@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::calls::encrypted::{receive, send};
@@ -48,8 +48,22 @@ impl JoinStream {
 
     /// Also returns the public key of the other machine.
     pub async fn accept(stream: TcpStream, trust: &Trust) -> Option<(Self, [u8; 32])> {
+        Self::accept_with(stream, &trust.own).await
+    }
+
+    /// Like [`Self::accept`], on a machine without a daemon, where nobody has read the purpose of the stream.
+    pub async fn accept_as(mut stream: TcpStream, identity: &Identity) -> Option<(Self, [u8; 32])> {
+        let mut magic = Purpose::Join.magic();
+        stream.read_exact(&mut magic).await.ok()?;
+        if magic != Purpose::Join.magic() {
+            return None;
+        }
+        Self::accept_with(stream, &identity.0).await
+    }
+
+    async fn accept_with(stream: TcpStream, own: &NodeKey) -> Option<(Self, [u8; 32])> {
         stream.set_nodelay(true).ok()?;
-        let stream = Box::pin(tls::accept(&trust.own, Verifier::Any, stream)).await.ok()?;
+        let stream = Box::pin(tls::accept(own, Verifier::Any, stream)).await.ok()?;
         let (_, session) = stream.get_ref();
         let key = tls::parse_key(session.peer_certificates()?.first()?)?;
         Some((Self(stream), key))

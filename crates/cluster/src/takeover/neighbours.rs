@@ -86,7 +86,9 @@ impl Neighbours {
     }
 
     fn set_interfaces(&mut self, links: &BTreeMap<Interface, Link>, interfaces: &BTreeSet<Interface>) {
-        self.own_macs = links.values().filter_map(|link| link.mac).collect();
+        // A killed keepalived leaves its virtual MAC address behind, with which the master on another machine still answers.
+        self.own_macs =
+            links.values().filter(|link| !link.has_virtual_mac()).filter_map(|link| link.mac).collect();
         let ports = interfaces.iter().filter_map(|name| {
             let link = links.get(name)?;
             Some((name.clone(), Port { index: link.index, mac: link.mac?, carrier: link.carrier }))

@@ -2,21 +2,19 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket};
-use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use failover::keys::KeyRing;
 use lvsd::cluster::peers::KeyHash;
-use lvsd::config::text::{decode, operand, shell_word};
+use lvsd::config::text::{operand, shell_word};
 use lvsd::config::{Cluster, Config, DEFAULT_PORT, Discovered, MAX_BYTES, Node, Role, edit, read_limited};
 use lvsd::kernel::address::Addresses;
 use lvsd::kernel::missing_interface;
 use lvsd::membership::joining::{Joiner, Welcome};
 use lvsd::realservers::discovery;
 
-use super::state::StateDirectory;
-use super::{Machine, files};
 use crate::cli::client::block_on;
+use crate::cli::member::state::StateDirectory;
+use crate::cli::member::{Machine, files};
 use crate::cli::{check, plan};
 
 /// What remains on this machine of an earlier membership in a cluster.
@@ -165,25 +163,6 @@ fn source_address(destination: IpAddr) -> io::Result<IpAddr> {
     let socket = UdpSocket::bind((unspecified, 0))?;
     socket.connect((destination, DEFAULT_PORT))?;
     Ok(socket.local_addr()?.ip())
-}
-
-/// The cluster's file names the path of the keys. That must not let a director write any file of a witness as root.
-pub(super) fn key_file(machine: &Machine, path: &Path) -> anyhow::Result<()> {
-    let shown = path.display();
-    match read_limited(path, MAX_BYTES) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => ensure!(
-            machine.role == Role::Director || path.parent() == machine.file.parent(),
-            "the cluster has its keys in {shown}, but a witness creates files only beside its configuration; copy that file from a director"
-        ),
-        text => {
-            let text = text.with_context(|| format!("cannot read {shown}"))?;
-            ensure!(
-                KeyRing::parse(&decode(&text)).is_ok(),
-                "the cluster needs {shown} for its keys, but that is another file here; move it away"
-            );
-        }
-    }
-    Ok(())
 }
 
 /// Fails if the daemon could not start with `config`, or could not own its VIPs.

@@ -8,8 +8,8 @@ use lvsd::config::{Config, MAX_BYTES, TieBreak, edit, read_limited};
 use lvsd::membership::joining::{Applicant, Joiner};
 use lvsd::membership::tie_break_host;
 
-use super::Machine;
 use crate::cli::client::block_on;
+use crate::cli::member::Machine;
 
 /// The tie-break that the operator asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,10 +15,10 @@ use super::{Machine, files};
 use crate::cli::DEFAULT_CONFIG;
 use crate::cli::allow_apply::write_drop_in;
 use crate::cli::client::{TIMEOUT, converse, within};
-use crate::cli::migrate::{property, systemctl};
+use crate::cli::systemd::{property, systemctl};
 
 const DIRECTOR_UNIT: &str = "lvsd.service";
-const WITNESS_UNIT: &str = "lvsd-witness.service";
+pub(in crate::cli) const WITNESS_UNIT: &str = "lvsd-witness.service";
 const HEARD_TIMEOUT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -30,7 +30,7 @@ struct Units {
     other: &'static str,
 }
 
-pub(super) struct Start<'a> {
+pub(in crate::cli) struct Start<'a> {
     machine: &'a Machine,
     socket: &'a Path,
     /// The systemd units, or why no unit can run this node.
@@ -39,7 +39,11 @@ pub(super) struct Start<'a> {
 }
 
 impl<'a> Start<'a> {
-    pub(super) fn choose(machine: &'a Machine, socket: &'a Path, is_manual: bool) -> anyhow::Result<Self> {
+    pub(in crate::cli) fn choose(
+        machine: &'a Machine,
+        socket: &'a Path,
+        is_manual: bool,
+    ) -> anyhow::Result<Self> {
         let units = match machine.role {
             Role::Director => Units { unit: DIRECTOR_UNIT, other: WITNESS_UNIT },
             Role::Witness => Units { unit: WITNESS_UNIT, other: DIRECTOR_UNIT },
@@ -59,13 +63,13 @@ impl<'a> Start<'a> {
     }
 
     /// Stops the unit of a retired node. Without a unit, the lock of the state directory asks the operator to stop the daemon.
-    pub(super) fn stop(&self) -> anyhow::Result<()> {
+    pub(in crate::cli) fn stop(&self) -> anyhow::Result<()> {
         let Ok(Units { unit, .. }) = self.units else { return Ok(()) };
         systemctl(&["stop", unit])
     }
 
     /// Makes sure that a reboot starts no unit of the wrong role, or without its write access.
-    pub(super) fn prepare(&self) -> anyhow::Result<()> {
+    pub(in crate::cli) fn prepare(&self) -> anyhow::Result<()> {
         let Ok(Units { unit, other }) = self.units else { return Ok(()) };
         if unit == DIRECTOR_UNIT
             && let Some(directory) = files::target(&self.machine.file).parent()
@@ -88,7 +92,7 @@ impl<'a> Start<'a> {
     }
 
     /// Returns lines for the operator.
-    pub(super) fn run(&self) -> anyhow::Result<String> {
+    pub(in crate::cli) fn run(&self) -> anyhow::Result<String> {
         match self.units {
             Err(why) => Ok(format!("{why}. {}", self.instruction())),
             Ok(Units { unit, .. }) if self.is_manual => {

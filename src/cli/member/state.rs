@@ -30,7 +30,7 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The new names of the files that a join has set aside.
 #[derive(Default)]
-pub(super) struct Backups(Vec<PathBuf>);
+pub(in crate::cli) struct Backups(Vec<PathBuf>);
 
 impl Backups {
     fn set_aside(&mut self, path: &Path) -> anyhow::Result<()> {
@@ -43,7 +43,7 @@ impl Backups {
         Ok(())
     }
 
-    pub(super) fn mention_in(&self, error: anyhow::Error) -> anyhow::Error {
+    pub(in crate::cli) fn mention_in(&self, error: anyhow::Error) -> anyhow::Error {
         if self.0.is_empty() {
             return error;
         }
@@ -55,17 +55,17 @@ impl Backups {
     }
 }
 
-pub(super) struct StateDirectory {
-    pub(super) path: PathBuf,
+pub(in crate::cli) struct StateDirectory {
+    pub(in crate::cli) path: PathBuf,
     /// The user of the daemon, if that is not the user of this command.
-    pub(super) owner: Option<Owner>,
+    pub(in crate::cli) owner: Option<Owner>,
     /// Whether the systemd unit of the role uses this directory.
-    pub(super) is_used_by_unit: bool,
+    pub(in crate::cli) is_used_by_unit: bool,
 }
 
 impl StateDirectory {
     /// Creates the directory for `role`. Also returns that of the other role, if it exists.
-    pub(super) fn open(role: Role) -> anyhow::Result<(Self, Option<Self>)> {
+    pub(in crate::cli) fn open(role: Role) -> anyhow::Result<(Self, Option<Self>)> {
         let has_default_path = env::var_os("STATE_DIRECTORY").is_none();
         let default = Self {
             path: Store::default_directory(),
@@ -99,7 +99,10 @@ impl StateDirectory {
     }
 
     /// Runs `work` with the rights of the directory's owner, whose symbolic links could otherwise lead root to any file.
-    pub(super) fn access<T>(&self, work: impl FnOnce(&Path) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    pub(in crate::cli) fn access<T>(
+        &self,
+        work: impl FnOnce(&Path) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
         let Some((user, group)) = self.owner else { return work(&self.path) };
         let own_user = geteuid();
         let own_group = getegid();
@@ -112,18 +115,18 @@ impl StateDirectory {
     }
 
     /// Keeps daemons and other joins out.
-    pub(super) fn lock(&self) -> anyhow::Result<Store> {
+    pub(in crate::cli) fn lock(&self) -> anyhow::Result<Store> {
         self.access(|directory| match Store::open(directory) {
             Err(error @ StoreError::Busy(_)) => bail!("{error}; stop it, and repeat this command"),
             store => Ok(store?),
         })
     }
 
-    pub(super) fn has_cluster(&self) -> bool {
+    pub(in crate::cli) fn has_cluster(&self) -> bool {
         MEMBER_FILES.iter().any(|name| self.path.join(name).exists())
     }
 
-    pub(super) fn removal(&self) -> Option<Removal> {
+    pub(in crate::cli) fn removal(&self) -> Option<Removal> {
         self.access(|directory| Ok(Removal::read(directory))).ok()?
     }
 
@@ -132,7 +135,11 @@ impl StateDirectory {
     ///
     /// The files that describe this machine stay: its node key, its events and charts, the results of its checks and lookups, and the
     /// incidents that it has yet to resolve.
-    pub(super) fn set_cluster_aside(&self, store: &Store, backups: &mut Backups) -> anyhow::Result<()> {
+    pub(in crate::cli) fn set_cluster_aside(
+        &self,
+        store: &Store,
+        backups: &mut Backups,
+    ) -> anyhow::Result<()> {
         self.access(|directory| {
             for name in MEMBER_FILES.into_iter().chain([VERSIONS, PINS_FILE]) {
                 backups.set_aside(&directory.join(name))?;
@@ -144,15 +151,15 @@ impl StateDirectory {
         })
     }
 
-    pub(super) fn key_file(&self) -> PathBuf {
+    pub(in crate::cli) fn key_file(&self) -> PathBuf {
         self.path.join(KEY_FILE)
     }
 
-    pub(super) fn set_key_aside(&self, backups: &mut Backups) -> anyhow::Result<()> {
+    pub(in crate::cli) fn set_key_aside(&self, backups: &mut Backups) -> anyhow::Result<()> {
         self.access(|_| backups.set_aside(&self.key_file()))
     }
 
-    pub(super) fn forget_removal(&self) -> anyhow::Result<()> {
+    pub(in crate::cli) fn forget_removal(&self) -> anyhow::Result<()> {
         let path = self.path.join(Removal::FILE);
         self.access(|_| match fs::remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -11,14 +11,14 @@ use lvsd::support::paths::{backup_of, with_suffix};
 use nix::unistd::{Gid, Uid, geteuid};
 
 /// The user of a witness.
-pub(super) type Owner = (Uid, Gid);
+pub(in crate::cli) type Owner = (Uid, Gid);
 
 /// `MAXSYMLINKS` of Linux.
 const MAX_LINKS: usize = 40;
 
 /// The file that symbolic links at `path` lead to, which need not exist. A link of another user could lead root to any file, and is not
 /// followed.
-pub(super) fn target(path: &Path) -> PathBuf {
+pub(in crate::cli) fn target(path: &Path) -> PathBuf {
     let mut path = path.to_owned();
     for _ in 0..MAX_LINKS {
         let Ok(next) = fs::read_link(&path) else { break };
@@ -34,7 +34,7 @@ pub(super) fn target(path: &Path) -> PathBuf {
 }
 
 /// A witness may only read this file, since root loads it too.
-pub(super) fn write_config(path: &Path, text: &[u8], owner: Option<Owner>) -> anyhow::Result<()> {
+pub(in crate::cli) fn write_config(path: &Path, text: &[u8], owner: Option<Owner>) -> anyhow::Result<()> {
     replace(&target(path), text, |file| {
         let Some((_, group)) = owner else { return Ok(()) };
         fchown(file, None, Some(group.as_raw()))?;
@@ -42,12 +42,12 @@ pub(super) fn write_config(path: &Path, text: &[u8], owner: Option<Owner>) -> an
     })
 }
 
-pub(super) fn write_keys(path: &Path, text: &[u8], owner: Option<Owner>) -> anyhow::Result<()> {
+pub(in crate::cli) fn write_keys(path: &Path, text: &[u8], owner: Option<Owner>) -> anyhow::Result<()> {
     replace(path, text, |file| fchown(file, owner.map(|(user, _)| user.as_raw()), None))
 }
 
 /// Tests that a file of this size can be written.
-pub(super) fn test(path: &Path, bytes: usize) -> anyhow::Result<()> {
+pub(in crate::cli) fn test(path: &Path, bytes: usize) -> anyhow::Result<()> {
     let written = begin(path).and_then(|mut replacement| replacement.write(&vec![0; bytes]));
     written.with_context(|| format!("cannot write {}", path.display()))
 }

@@ -1,0 +1,180 @@
+//! The director that has the imported file, and leads all machines through the migration.
+
+mod reception;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use failover::keys::KeyRing;
+use lvsd::api::Reply;
+use lvsd::config::text::shell_word;
+use lvsd::config::{Cluster, Config, NoQuorumPolicy, Role};
+use lvsd::kernel::random;
+use lvsd::support::threads;
+use tokio::runtime::Runtime;
+
+use super::message::{Answer, Order, Step};
+use super::participant::Participant;
+use crate::cli::client::converse;
+use crate::cli::member::Machine;
+use reception::Guest;
+
+/// The longest step kills the other program and starts lvsd. If that fails, systemd can take 90 s for each start and each stop.
+const STEP_TIMEOUT: Duration = Duration::from_mins(6);
+/// How long the new cluster may take after its `initdead` to elect a leader and to store the file as a version.
+const FORMING_TIME: Duration = Duration::from_secs(60);
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Migrates this director together with all other nodes of `config`.
+pub(in crate::cli::migrate) fn lead(
+    socket: &Path,
+    file: &Path,
+    unit: &str,
+    config: &Config,
+) -> anyhow::Result<()> {
+    let (machine, identity) = Machine::open(None, Role::Director, file)?;
+    let name = machine.name.clone();
+    let text = config.text.expose().to_vec();
+    let me = Participant::prepare(machine, socket, Some(unit), text.clone())?;
+    check_failover(&me.cluster)?;
+
+    let mut node_keys = BTreeMap::from([(name.clone(), identity.key())]);
+    let runtime = threads::runtime()?;
+    let guests = runtime.block_on(reception::receive(&me.cluster, me.me()?, identity, unit, text))?;
+    node_keys.extend(guests.iter().map(|guest| (guest.name.clone(), guest.key)));
+
+    let mut migration = Migration { runtime, name, me, guests };
+    let result = migration.run(socket, unit, node_keys);
+    migration.finish(&result);
+    println!("{}", result?);
+    Ok(())
+}
+
+/// The other program has failed over between two machines, so lvsd must not silently stop doing that.
+fn check_failover(cluster: &Cluster) -> anyhow::Result<()> {
+    ensure!(
+        cluster.nodes.len() > 2
+            || cluster.tie_break.is_some()
+            || cluster.policy == NoQuorumPolicy::Ignore,
+        "two machines cannot fail over without a third vote; repeat the import with --gateway ADDRESS, or with --witness NAME=ADDRESS"
+    );
+    Ok(())
+}
+
+struct Migration<'a> {
+    /// Drives the streams to the guests. The steps of this machine start runtimes of their own.
+    runtime: Runtime,
+    name: String,
+    me: Participant<'a>,
+    guests: Vec<Guest>,
+}
+
+impl Migration<'_> {
+    /// Returns the summary for the operator.
+    fn run(
+        &mut self,
+        socket: &Path,
+        unit: &str,
+        node_keys: BTreeMap<String, [u8; 32]>,
+    ) -> anyhow::Result<String> {
+        let unchanged = |error| {
+            anyhow!(
+                "{error:#}\n{unit} still runs on all directors. Correct this, and begin again on the first one."
+            )
+        };
+        let all: Vec<String> = node_keys.keys().cloned().collect();
+        self.take(&Step::TestLinks, &all).map_err(unchanged)?;
+
+        let install = Step::Install { heartbeat_keys: KeyRing::generate(random()?).to_text(), node_keys };
+        let others: Vec<String> = self.guests.iter().map(|guest| guest.name.clone()).collect();
+        let mut owners = self.take(&install, &others).map_err(unchanged)?;
+        owners.extend(self.take(&install, &[self.name.clone()]).map_err(unchanged)?);
+
+        let is_witness =
+            |name: &String| self.me.cluster.node(name).is_some_and(|node| node.role == Role::Witness);
+        let (witnesses, directors): (Vec<_>, Vec<_>) = all.into_iter().partition(is_witness);
+        let (owners, backups): (Vec<_>, Vec<_>) =
+            directors.into_iter().partition(|name| owners.contains(name));
+        let quoted = shell_word(unit);
+        for names in [witnesses, backups, owners].iter().filter(|names| !names.is_empty()) {
+            self.take(&Step::Switch, names).map_err(|error| {
+                anyhow!(
+                    "{error:#}\nAll machines have the file and the keys now. Correct this, and run `lvsd migrate {quoted}` on each director \
+                     that still runs {unit}, on the owner of the VIPs last. Then run `lvsd cluster convert`."
+                )
+            })?;
+            println!("lvsd runs on {}.", names.join(" and "));
+        }
+
+        convert(socket, &self.me.cluster).map_err(|error| {
+            anyhow!("lvsd runs on all machines, but its cluster is not joined yet: {error:#}\nSee `lvsd status`, and run `lvsd cluster convert`.")
+        })?;
+        Ok(format!(
+            "lvsd has replaced {unit} on all directors. `lvsd status` shows the cluster, and `lvsd apply` changes its file.\n\
+             To undo this, run `lvsd migrate --back {quoted}` on each director, on the owner of the VIPs first."
+        ))
+    }
+
+    /// Has these machines take a step at the same time. Returns those that have a VIP.
+    fn take(&mut self, step: &Step, names: &[String]) -> anyhow::Result<Vec<String>> {
+        let order = Order::Step(step.clone());
+        let mut guests: Vec<_> = self.guests.iter_mut().filter(|guest| names.contains(&guest.name)).collect();
+        for guest in &mut guests {
+            self.runtime
+                .block_on(guest.channel.send(&order))
+                .with_context(|| format!("{} has left", guest.name))?;
+        }
+
+        let mut results = Vec::new();
+        if names.contains(&self.name) {
+            results.push((self.name.clone(), self.me.take(step)));
+        }
+        for guest in guests {
+            let answer = self.runtime.block_on(guest.channel.receive::<Answer>(STEP_TIMEOUT));
+            let answer = answer.context("the command there has ended or hangs");
+            results.push((guest.name.clone(), answer.and_then(|answer| answer.map_err(reception::reported))));
+        }
+
+        let mut owners = Vec::new();
+        let mut errors = Vec::new();
+        for (name, result) in results {
+            match result {
+                Ok(true) => owners.push(name),
+                Ok(false) => {}
+                Err(error) => errors.push(format!("{name}: {error:#}")),
+            }
+        }
+        ensure!(errors.is_empty(), errors.join("\n"));
+        Ok(owners)
+    }
+
+    fn finish(&mut self, result: &anyhow::Result<String>) {
+        let order = Order::Finish(result.as_ref().map(String::clone).map_err(|error| format!("{error:#}")));
+        for guest in &mut self.guests {
+            // A guest that has left needs no result.
+            let _ = self.runtime.block_on(guest.channel.send(&order));
+        }
+    }
+}
+
+/// Repeats `lvsd cluster convert` until the new cluster is ready for it.
+fn convert(socket: &Path, cluster: &Cluster) -> anyhow::Result<()> {
+    let deadline = Instant::now() + cluster.initdead + FORMING_TIME;
+    loop {
+        let reply = converse(socket, async |daemon| {
+            daemon.post_as_user("/v1/cluster/convert", &(), Vec::new()).await
+        });
+        let why = match reply {
+            Ok(Reply { done: true, .. }) => return Ok(()),
+            Ok(Reply { message, .. }) => message,
+            Err(error) => format!("{error:#}"),
+        };
+        if Instant::now() > deadline {
+            bail!(why);
+        }
+        sleep(RETRY);
+    }
+}

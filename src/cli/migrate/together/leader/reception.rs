@@ -1,0 +1,154 @@
+//! Invites the other machines of the cluster, and waits until each of them is ready.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, bail};
+use lvsd::cluster::peers::{Identity, JoinStream, KeyHash};
+use lvsd::config::text::shell_word;
+use lvsd::config::{Cluster, DEFAULT_PORT, Node, Role, reduce_for_witness};
+use lvsd::membership::token::{LIFETIME_MINUTES, Token};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::cli::migrate::together::message::{Answer, Channel, Hello, WAIT};
+
+/// The time in which a machine must prove that it has a token.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+/// Further connections wait in the kernel. A cluster has fewer nodes.
+const MAX_CONNECTIONS: usize = 64;
+
+/// A machine that has the file, and has found that it can do its part.
+pub(super) struct Guest {
+    pub(super) name: String,
+    pub(super) key: [u8; 32],
+    pub(super) channel: Channel,
+}
+
+struct Invitation {
+    node: Node,
+    token: Token,
+}
+
+struct Reception {
+    identity: Identity,
+    invitations: Vec<Invitation>,
+    text: Vec<u8>,
+}
+
+/// Prints the command for each other node. A machine that fails its checks can repeat its command.
+pub(super) async fn receive(
+    cluster: &Cluster,
+    me: &Node,
+    identity: Identity,
+    unit: &str,
+    text: Vec<u8>,
+) -> anyhow::Result<Vec<Guest>> {
+    let address = SocketAddr::new(*me.links.first().context("this node has no link")?, cluster.port);
+    let listener = TcpListener::bind(address)
+        .await
+        .with_context(|| format!("the cluster needs the TCP port {address}"))?;
+    let mut invitations = Vec::new();
+    for node in cluster.nodes.iter().filter(|node| node.name != me.name) {
+        let invitation =
+            Invitation { node: node.clone(), token: Token::generate(KeyHash::of(identity.key()))? };
+        println!("On {}, run:\n\n  {}\n", node.name, invitation.command(unit, address));
+        invitations.push(invitation);
+    }
+    println!(
+        "This command waits for {LIFETIME_MINUTES} minutes, and changes nothing until all machines are ready.\n\
+         A director's token amounts to root on all directors."
+    );
+
+    let expected = invitations.len();
+    let reception = Arc::new(Reception { identity, invitations, text });
+    let deadline = Instant::now() + Duration::from_mins(LIFETIME_MINUTES);
+    let mut arrivals = JoinSet::new();
+    let mut guests = BTreeMap::new();
+    while guests.len() < expected {
+        tokio::select! {
+            Ok((stream, _)) = listener.accept(), if arrivals.len() < MAX_CONNECTIONS => {
+                arrivals.spawn(Arc::clone(&reception).admit(stream));
+            }
+            Some(arrival) = arrivals.join_next() => match arrival? {
+                Ok(Some(guest)) => {
+                    println!("{} is ready.", guest.name);
+                    guests.insert(guest.name.clone(), guest);
+                }
+                Ok(None) => {}
+                Err(error) => eprintln!("{error:#}\nCorrect this, and repeat the command there."),
+            },
+            () = sleep_until(deadline) => bail!("the tokens have expired, and nothing was changed; repeat this command"),
+        }
+    }
+    Ok(guests.into_values().collect())
+}
+
+impl Invitation {
+    fn command(&self, unit: &str, address: SocketAddr) -> String {
+        let what = if self.node.role == Role::Witness {
+            "--witness".to_owned()
+        } else {
+            shell_word(unit).to_string()
+        };
+        let address =
+            if address.port() == DEFAULT_PORT { address.ip().to_string() } else { address.to_string() };
+        format!("lvsd migrate {what} --join {} {}", shell_word(&address), self.token.expose())
+    }
+}
+
+impl Reception {
+    /// Gives a machine the file, and waits for the result of its checks. `None` for a machine without its token, which learns the reason itself.
+    async fn admit(self: Arc<Self>, stream: TcpStream) -> anyhow::Result<Option<Guest>> {
+        let Ok(Some((mut guest, role))) = timeout(HELLO_TIMEOUT, self.identify(stream)).await else {
+            return Ok(None);
+        };
+        let reduced = if role == Role::Witness { reduce_for_witness(&self.text) } else { None };
+        let exchange = async {
+            guest.channel.send(&Answer::Ok(false)).await?;
+            guest.channel.send_file(reduced.as_ref().unwrap_or(&self.text)).await?;
+            guest.channel.receive::<Answer>(WAIT).await?.map_err(reported)
+        };
+        let result = exchange.await;
+        result.with_context(|| format!("{} is not ready", guest.name))?;
+        Ok(Some(guest))
+    }
+
+    async fn identify(&self, stream: TcpStream) -> Option<(Guest, Role)> {
+        let (stream, key) = JoinStream::accept_as(stream, &self.identity).await?;
+        let mut channel = Channel::new(stream);
+        let hello: Hello = channel.receive(HELLO_TIMEOUT).await.ok()?;
+        match self.node_of(&hello) {
+            Ok(node) => Some((Guest { name: hello.name, key, channel }, node.role)),
+            Err(error) => {
+                let _ = channel.answer(Err(&error)).await;
+                None
+            }
+        }
+    }
+
+    fn node_of(&self, hello: &Hello) -> anyhow::Result<&Node> {
+        let invitation = self.invitations.iter().find(|invitation| invitation.token.matches(&hello.token));
+        let Invitation { node, .. } =
+            invitation.context("the token is from an earlier attempt; copy the command again")?;
+        if node.name.as_str() != hello.name {
+            bail!(
+                "the token is for {}, but `uname -n` prints another name here; use this machine's command, or correct --node of the import",
+                node.name
+            );
+        }
+        if hello.is_witness != (node.role == Role::Witness) {
+            bail!("the file makes {} a {}; copy the command again", node.name, node.role.name());
+        }
+        Ok(node)
+    }
+}
+
+/// The error of another machine, without the control characters that must not reach this terminal.
+pub(super) fn reported(mut text: String) -> anyhow::Error {
+    text.retain(|character| character == '\n' || !character.is_control());
+    anyhow!(text)
+}

@@ -1,0 +1,124 @@
+//! The steps of one machine in a migration of the whole cluster.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use lvsd::cluster::peers::pin_keys_of;
+use lvsd::config::edit::TieBreakHost;
+use lvsd::config::{Cluster, Config, Node, TieBreak};
+use lvsd::kernel::address::Addresses;
+use lvsd::membership::tie_break_host;
+use lvsd::support::files::write_privately;
+use lvsd::support::paths::with_suffix;
+
+use super::links;
+use super::message::Step;
+use crate::cli::client::block_on;
+use crate::cli::member::start::{Start, WITNESS_UNIT};
+use crate::cli::member::state::{Backups, StateDirectory};
+use crate::cli::member::{Machine, files};
+use crate::cli::migrate::checks::{self, has_vip};
+use crate::cli::migrate::switch::{self, LVSD};
+use crate::cli::systemd::systemctl;
+
+pub(super) struct Participant<'a> {
+    machine: Machine,
+    socket: &'a Path,
+    /// The unit of the other program. `None` on a witness.
+    unit: Option<&'a str>,
+    text: Vec<u8>,
+    config: Config,
+    pub(super) cluster: Cluster,
+}
+
+impl<'a> Participant<'a> {
+    /// Checks that this machine can do its part with the cluster's file, and changes nothing.
+    pub(super) fn prepare(
+        machine: Machine,
+        socket: &'a Path,
+        unit: Option<&'a str>,
+        text: Vec<u8>,
+    ) -> anyhow::Result<Self> {
+        let (config, cluster) = machine.parse(&text)?;
+        let participant = Self { machine, socket, unit, text, config, cluster };
+        participant.check()?;
+        Ok(participant)
+    }
+
+    pub(super) fn me(&self) -> anyhow::Result<&Node> {
+        self.cluster.node(&self.machine.name).context("the file lacks this node")
+    }
+
+    fn check(&self) -> anyhow::Result<()> {
+        let Self { machine, config, cluster, text, .. } = self;
+        let present = Addresses::open()?.list()?;
+        for link in &self.me()?.links {
+            ensure!(
+                present.iter().any(|address| address.net.addr() == *link),
+                "the file gives {} the address {link}, which this machine lacks; correct --node of the import",
+                machine.name
+            );
+        }
+        // A running daemon has the lock of its state directory.
+        machine.states().try_for_each(|state| state.lock().map(drop))?;
+        files::test(&files::target(&machine.file), text.len())?;
+        files::test(&cluster.keys, 1)?;
+        if self.unit.is_none() {
+            return Ok(());
+        }
+
+        if let Some(TieBreak::Gateway(gateway)) = cluster.tie_break {
+            block_on(tie_break_host::check(TieBreakHost::Gateway(gateway), config, &machine.name))?;
+        }
+        // Relative paths in the draft must lead to the same files as later.
+        let draft = with_suffix(&machine.file, ".trial");
+        write_privately(&draft, text).with_context(|| format!("cannot write {}", draft.display()))?;
+        let result = checks::check(config, &draft);
+        let _ = fs::remove_file(&draft);
+        result
+    }
+
+    /// Takes a step, and returns whether this machine then has a VIP.
+    pub(super) fn take(&self, step: &Step) -> anyhow::Result<bool> {
+        match (step, self.unit) {
+            (Step::TestLinks, _) => block_on(links::test(&self.cluster, self.me()?))?,
+            (Step::Install { heartbeat_keys, node_keys }, _) => {
+                let mut backups = Backups::default();
+                self.install(heartbeat_keys, node_keys, &mut backups)
+                    .map_err(|error| backups.mention_in(error))?;
+            }
+            (Step::Switch, Some(unit)) => switch::replace(&self.config, unit)?,
+            (Step::Switch, None) => systemctl(&["enable", "--now", WITNESS_UNIT])?,
+        }
+        let kernel = Addresses::open()?.read()?;
+        Ok(self.config.vips.iter().any(|vip| has_vip(&kernel, vip)))
+    }
+
+    fn install(
+        &self,
+        heartbeat_keys: &str,
+        node_keys: &BTreeMap<String, [u8; 32]>,
+        backups: &mut Backups,
+    ) -> anyhow::Result<()> {
+        let machine = &self.machine;
+        // The package enables the unit, and a reboot must not start lvsd beside the other program.
+        systemctl(&["disable", "--no-reload", LVSD])?;
+        for state in machine.states() {
+            state.set_cluster_aside(&state.lock()?, backups)?;
+        }
+        machine.states().try_for_each(StateDirectory::forget_removal)?;
+
+        let mut cluster = self.cluster.clone();
+        for node in &mut cluster.nodes {
+            node.key = node_keys.get(node.name.as_str()).copied();
+        }
+        machine.state.access(|directory| pin_keys_of(directory, &cluster))?;
+        let is_manual = true;
+        Start::choose(machine, self.socket, is_manual)?.prepare()?;
+        files::write_config(&machine.file, &self.text, machine.state.owner)?;
+        // A leader without these keys can begin again, so they come last.
+        files::write_keys(&cluster.keys, heartbeat_keys.as_bytes(), machine.state.owner)
+    }
+}
