@@ -754,7 +754,9 @@ impl Core {
             self.leases.requests()
         } else {
             let placed_here = self.placements.vips.iter().filter(|placement| placement.owner == Some(me));
-            placed_here.map(|placement| placement.vip).filter(|vip| !self.abandons(*vip)).collect()
+            let inherited = self.leases.requests().into_iter().filter(|vip| self.awaits_placement(*vip));
+            let vips = placed_here.map(|placement| placement.vip).chain(inherited);
+            vips.filter(|vip| !self.abandons(*vip)).collect()
         };
         wanted.retain(is_wanted);
 
@@ -781,6 +783,17 @@ impl Core {
         self.leases.update(&self.env, &wanted, quorum, &mut self.out);
         // `update` may have dropped requests, so `requests` is out of date.
         self.grantor.retain_requested(me, &self.leases.requests());
+    }
+
+    /// Whether this node has had a VIP since before its start, and the DC may have left that VIP without an owner only because it did not
+    /// know this node yet. For example, the partner of a migrating director has found the address in use by keepalived.
+    fn awaits_placement(&self, vip: VipId) -> bool {
+        let Env { now, started, ref settings, .. } = self.env;
+        let is_inherited = self.leases.state(vip) == Some(lease::State::Held { since: started });
+        is_inherited
+            && self.leaving.is_none()
+            && self.placements.owner(vip).is_none()
+            && now < started + settings.initdead * 2
     }
 
     /// Sends heartbeats to all peers if they are due or the state has changed, and otherwise only to peers that await an acknowledgement.

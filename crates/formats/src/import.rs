@@ -70,6 +70,8 @@ pub struct Options {
     /// The names of the witnesses and the addresses of their links.
     pub witnesses: Vec<(String, Vec<IpAddr>)>,
     pub ping_hosts: Vec<IpAddr>,
+    /// The witness of a pair.
+    pub gateway: Option<IpAddr>,
     /// Addresses of host names that this machine cannot resolve.
     pub hosts: HashMap<String, IpAddr>,
     /// Whether to resolve names only through `hosts`, without asking the resolver or inspecting local interfaces.
@@ -98,8 +100,8 @@ pub fn convert_text(format: Format, name: &str, text: &str, options: Options) ->
 }
 
 fn convert_sources(format: Format, sources: &[Source], options: Options) -> Result<Converted, Error> {
-    let Options { nodes, witnesses, ping_hosts, hosts, offline } = options;
-    let mut draft = Draft { ping_hosts, ..Draft::default() };
+    let Options { nodes, witnesses, ping_hosts, gateway, hosts, offline } = options;
+    let mut draft = Draft { ping_hosts, gateway, ..Draft::default() };
     for (name, links) in nodes {
         draft.nodes.push(Node { name: name.to_lowercase(), links, is_witness: false });
     }
@@ -143,12 +145,7 @@ fn convert_sources(format: Format, sources: &[Source], options: Options) -> Resu
         return Err(Error { notes: draft.notes.sorted(), ..error });
     }
 
-    if machine.programs.has_scripts() {
-        draft.comments.insert(
-            "Scripts run within the limits of the unit of lvsd: the file system is read-only, /tmp is private, and /home is hidden. \
-             `systemctl edit lvsd` can add `ReadWritePaths=`.",
-        );
-    }
+    draft.comments.extend(machine.programs.comments());
     draft.finish(&first);
     let urgent = draft.quorum_notes(&first);
     let names: Vec<String> = sources.iter().map(|source| source.at(0).to_string()).collect();

@@ -41,6 +41,7 @@ pub(super) struct Draft {
     pub(super) ping_hosts: Vec<IpAddr>,
     /// The `dampen` of the ping hosts, unless the default applies.
     pub(super) dampen: Option<Duration>,
+    pub(super) gateway: Option<IpAddr>,
     /// The keys of the generated `[cluster]` table besides `nodes` and `ping`.
     pub(super) cluster: Keys,
     pub(super) groups: Vec<Group>,
@@ -110,13 +111,26 @@ impl Draft {
         merge::merge_lists(&mut self.groups, groups, origin, self.has_read_director, &mut self.notes);
     }
 
-    /// Notes that a pair of directors cannot fail over without a witness or a ping host.
+    /// Notes how a pair of directors fails over, or that it cannot.
     pub(super) fn quorum_notes(&self, first: &Location) -> Notes {
         let mut notes = Notes::default();
-        if self.nodes.len() == 2 && self.ping_hosts.is_empty() {
-            let advice = "they need a witness or a ping host. If either fails, even the backup, the other one has no majority and \
-                          releases its VIPs: add --witness NAME=ADDRESS, or --ping ADDRESS of the router";
-            notes.add(first, "two nodes", advice);
+        match (self.nodes.len(), self.gateway) {
+            (2, Some(gateway)) => {
+                let text = format!(
+                    "the gateway {gateway} is their witness. If that address can answer on both sides of a split, as with a pair of \
+                     routers, a VIP can have two owners; --witness NAME=ADDRESS avoids that"
+                );
+                notes.inform(first, "two nodes", text);
+            }
+            (2, None) if self.ping_hosts.is_empty() => {
+                let advice = "they need a third vote. If either fails, even the backup, the other one has no majority and releases its \
+                              VIPs: add --gateway ADDRESS of the router, or --witness NAME=ADDRESS";
+                notes.add(first, "two nodes", advice);
+            }
+            (_, Some(gateway)) => {
+                notes.add(first, format!("--gateway {gateway}"), "left out: only two nodes need it")
+            }
+            _ => {}
         }
         notes
     }

@@ -1,13 +1,15 @@
 //! Programs named in imported files. A program that this machine cannot run becomes a note, because `lvsd check` would refuse it.
 
 mod review;
+mod shell_flow;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::Duration;
 
 use config::check_program;
 use itertools::Itertools;
@@ -16,6 +18,7 @@ use super::directive::{Directive, Remark};
 use super::monitor::{Monitor, NO_OWNER, monitor};
 use crate::document::{Keys, Value};
 use review::{Finding, Findings};
+use shell_flow::Flow;
 
 /// Where a program without a path is searched.
 const SEARCH_PATH: [&str; 6] =
@@ -24,7 +27,7 @@ const SEARCH_PATH: [&str; 6] =
 /// Programs whose first argument is a script.
 const INTERPRETERS: [&str; 7] = ["sh", "bash", "dash", "perl", "python", "python3", "ruby"];
 
-/// The longest timeout that lvsd allows for `on_acquire` and `on_release`. The source programs have no limit.
+/// The longest timeout that lvsd allows for the programs of a VIP. The source programs have no limit.
 const HOOK_TIMEOUT: &str = "30s";
 
 /// How much of a script is searched, in bytes.
@@ -36,6 +39,8 @@ pub(super) struct Command<'a> {
     pub(super) words: Vec<String>,
     /// The user that runs the program; `None` means lvsd's default user.
     pub(super) user: Option<&'a str>,
+    /// Whether the program has the restrictions of lvsd's unit.
+    sandbox: bool,
 }
 
 impl<'a> Command<'a> {
@@ -47,7 +52,12 @@ impl<'a> Command<'a> {
                 *program = path;
             }
         }
-        Self { words, user }
+        Self { words, user, sandbox: true }
+    }
+
+    /// Lets a program or a monitor of a VIP keep the rights that it had.
+    pub(super) fn without_sandbox(self) -> Self {
+        Self { sandbox: false, ..self }
     }
 
     fn program(&self) -> &str {
@@ -64,6 +74,20 @@ impl<'a> Command<'a> {
         arguments.find(|word| !word.starts_with('-'))
     }
 
+    /// The absolute paths in the command line, which can be scripts.
+    fn paths(&self) -> impl Iterator<Item = &str> {
+        let words = self.words.iter().flat_map(|word| word.split([' ', ';']).chain([word.as_str()]));
+        words.filter(|word| word.starts_with('/')).dedup()
+    }
+
+    /// The commands that follow `sh -c`.
+    fn shell_commands(&self) -> Option<&str> {
+        match self.words.as_slice() {
+            [shell, option, commands, ..] if shell.ends_with("sh") && option == "-c" => Some(commands),
+            _ => None,
+        }
+    }
+
     /// Formats the command as the `run`, `args` and `user` keys of `lvsd.toml`.
     pub(super) fn keys(&self) -> Keys {
         let arguments = self.words.get(1..).filter(|arguments| !arguments.is_empty());
@@ -71,15 +95,19 @@ impl<'a> Command<'a> {
             .with("run", self.program())
             .with_some("args", arguments.map(Value::texts))
             .with_some("user", self.user)
+            .with_some("sandbox", (!self.sandbox).then_some(false))
     }
 
-    /// Formats the command as the value of a VIP's `on_acquire` or `on_release` key.
+    /// Formats the command as the value of a VIP's key such as `on_acquire`.
     pub(super) fn hook(&self) -> Value {
         self.keys().with("timeout", HOOK_TIMEOUT).into()
     }
 
     pub(super) fn monitor(&self) -> Monitor {
-        monitor("exec").with("command", Value::texts(&self.words)).with_some("user", self.user)
+        monitor("exec")
+            .with("command", Value::texts(&self.words))
+            .with_some("user", self.user)
+            .with_some("sandbox", (!self.sandbox).then_some(false))
     }
 
     /// Searches the command line itself.
@@ -103,26 +131,36 @@ impl<'a> Command<'a> {
     }
 }
 
+/// A script file that an imported command names.
+struct Script {
+    text: String,
+    findings: Findings,
+}
+
 /// Searches a file if it is a script. Arguments also name data and logs, so those count only if they are executable or `is_interpreted`.
-fn read_script(path: &str, is_interpreted: bool) -> Option<Findings> {
+fn read_script(path: &str, is_interpreted: bool) -> Option<Script> {
     fs::metadata(path).ok().filter(|file| file.is_file() && (is_interpreted || file.mode() & 0o111 != 0))?;
     let mut bytes = Vec::new();
     File::open(path).ok()?.take(MAX_SCRIPT).read_to_end(&mut bytes).ok()?;
     if bytes.contains(&0) {
         return None;
     }
-    let text = String::from_utf8_lossy(&bytes);
+    let text = String::from_utf8_lossy(&bytes).into_owned();
     let mut findings = review::script(&text);
     findings.extend(review::private_file(&text));
-    Some(findings)
+    Some(Script { text, findings })
 }
 
 /// Caches what is known about each program. Thousands of realservers can use the same program.
 #[derive(Default)]
 pub(super) struct Programs {
     obstacles: RefCell<HashMap<PathAndUser, Option<String>>>,
-    /// The findings by path; `None` for a file that is no script.
-    scripts: RefCell<HashMap<String, Option<Findings>>>,
+    /// The scripts by path; `None` for a file that is no script.
+    scripts: RefCell<HashMap<String, Option<Script>>>,
+    /// Whether a converted command that names a script stays in the sandbox.
+    has_sandboxed_script: Cell<bool>,
+    /// Whether a converted command runs outside the sandbox.
+    has_unsandboxed_command: Cell<bool>,
     /// The notes on script files so far, so that each is given once.
     noted: RefCell<HashSet<String>>,
 }
@@ -134,10 +172,13 @@ impl Programs {
     fn findings(&self, command: &Command<'_>) -> Vec<(Finding, Option<String>)> {
         let mut all: Vec<_> = command.findings().into_keys().map(|finding| (finding, None)).collect();
         let mut scripts = self.scripts.borrow_mut();
-        let words = command.words.iter().flat_map(|word| word.split([' ', ';']).chain([word.as_str()]));
-        for path in words.filter(|word| word.starts_with('/')).dedup() {
+        for path in command.paths() {
             let read = || read_script(path, command.script().is_some_and(|script| script == path));
-            let found = scripts.entry(path.to_owned()).or_insert_with(read).iter().flatten();
+            let found = scripts
+                .entry(path.to_owned())
+                .or_insert_with(read)
+                .iter()
+                .flat_map(|script| &script.findings);
             all.extend(found.map(|(finding, line)| (*finding, Some(format!("line {line} of {path}")))));
         }
         all
@@ -150,23 +191,104 @@ impl Programs {
         Some(format!("this program {}", finding.advice()))
     }
 
-    /// Whether the imported files name a script that exists here.
-    pub(super) fn has_scripts(&self) -> bool {
-        self.scripts.borrow().values().any(Option::is_some)
+    /// The comments for the result on the rights of its programs.
+    pub(super) fn comments(&self) -> impl Iterator<Item = &'static str> {
+        const OUTSIDE: &str = "A program with `sandbox = false` has all rights of its user, as before: it sees all files and processes, and \
+                               the servers that it starts outlive lvsd. Take the key out where a program needs none of this.";
+        const INSIDE: &str = "Checks of realservers and alerts run within the limits of the unit of lvsd: the file system is read-only, /tmp \
+                              is private, and /home is hidden. `systemctl edit lvsd` can add `ReadWritePaths=`.";
+        let outside = self.has_unsandboxed_command.get().then_some(OUTSIDE);
+        outside.into_iter().chain(self.has_sandboxed_script.get().then_some(INSIDE))
     }
 
-    /// Notes what a converted command can no longer do. `is_required` says that it is a required monitor of a VIP.
-    pub(super) fn review(&self, directive: &Directive, command: &Command<'_>, is_required: bool) {
+    /// Notes what a converted command can no longer do.
+    fn review(&self, directive: &Directive, command: &Command<'_>) {
+        self.note_findings(directive, command, "", |_| true);
+    }
+
+    /// Like [`Self::review`], for a monitor of a VIP that has this `timeout`.
+    pub(super) fn review_vip_monitor(
+        &self,
+        directive: &Directive,
+        command: &Command<'_>,
+        timeout: Duration,
+        is_required: bool,
+    ) {
         let risk = if is_required { format!(". {NO_OWNER}") } else { String::new() };
-        for (finding, place) in self.findings(command) {
+        let deciding = self.deciding_script(command);
+        // The flow of that script tells more about its stops than the search does.
+        let is_left = |finding| deciding.is_none() || !matches!(finding, Finding::Stops(_));
+        self.note_findings(directive, command, &risk, is_left);
+        let Some((path, text)) = deciding else { return };
+
+        let place = |line| {
+            path.as_ref().map_or_else(|| "this command".to_owned(), |path| format!("line {line} of {path}"))
+        };
+        let Flow { stops, long_sleep } = shell_flow::follow(&text, timeout);
+        for stop in stops {
+            let what = format!("{} stops {}", place(stop.line), stop.program);
+            if stop.is_failure {
+                directive.inform(format!("{what}; the script also fails there, which now moves the VIP"));
+            } else {
+                directive.note(format!(
+                    "{what}, which no longer moves the VIP: add `exit 1` after that command, so that the monitor fails. The script then \
+                     works with both programs"
+                ));
+            }
+        }
+        if let Some(line) = long_sleep {
+            directive.note(format!(
+                "{} sleeps beyond the timeout of {timeout:?}, so the monitor also fails on a healthy director: raise `timeout` of the \
+                 monitor{risk}",
+                place(line)
+            ));
+        }
+    }
+
+    /// The path and the text of the shell script whose exit status is that of a command. Commands of `sh -c` have no path.
+    fn deciding_script(&self, command: &Command<'_>) -> Option<(Option<String>, String)> {
+        let findings = self.findings(command);
+        let stops = findings.iter().filter(|(finding, _)| matches!(finding, Finding::Stops(_)));
+        let mut places = stops.map(|(_, place)| place.as_deref());
+        if let Some(commands) = command.shell_commands() {
+            return places.all(|place| place.is_none()).then(|| (None, commands.to_owned()));
+        }
+        let path = command.script().map_or_else(|| command.program(), String::as_str);
+        let scripts = self.scripts.borrow();
+        let script = scripts.get(path)?.as_ref().filter(|script| review::is_shell(&script.text))?;
+        let has_all_stops = places.all(|place| place.is_some_and(|place| place.ends_with(path)));
+        has_all_stops.then(|| (Some(path.to_owned()), script.text.clone()))
+    }
+
+    /// `risk` ends the notes about a test that can always fail.
+    fn note_findings(
+        &self,
+        directive: &Directive,
+        command: &Command<'_>,
+        risk: &str,
+        is_wanted: impl Fn(Finding) -> bool,
+    ) {
+        let findings = self.findings(command);
+        if command.sandbox {
+            let scripts = self.scripts.borrow();
+            let has_script = command.paths().any(|path| scripts.get(path).is_some_and(Option::is_some));
+            self.has_sandboxed_script.update(|has| has || has_script);
+        } else {
+            self.has_unsandboxed_command.set(true);
+        }
+
+        for (finding, place) in findings {
             // Monitors can call ipvsadm to read the table, and root sees all processes. A named user is the former one.
             let is_harmless = match finding {
                 Finding::CallsIpvsadm => true,
-                Finding::ListsProcesses => command.user == Some("root"),
+                Finding::ListsProcesses => command.user == Some("root") || !command.sandbox,
                 Finding::UsesPrivateFile => command.user.is_some(),
+                Finding::UsesFiles | Finding::NeedsPrivileges => !command.sandbox,
+                // Only the programs of a VIP request its assignment.
+                Finding::CallsProvider => command.sandbox,
                 _ => false,
             };
-            if is_harmless {
+            if is_harmless || !is_wanted(finding) {
                 continue;
             }
             let note = format!("{} {}{risk}", place.as_deref().unwrap_or("this command"), finding.advice());
@@ -200,7 +322,7 @@ impl Programs {
         substitute: Monitor,
     ) -> Monitor {
         let Some(obstacle) = self.obstacle(command) else {
-            self.review(directive, command, false);
+            self.review(directive, command);
             return wanted;
         };
         // Add only one note per directive and cause, although the program's arguments can differ for each realserver.
@@ -227,14 +349,14 @@ impl Programs {
         } else if let Some(obstacle) = self.obstacle(command) {
             format!("{obstacle}; later, add {}", later())
         } else {
-            self.review(directive, command, false);
+            self.review(directive, command);
             return true;
         };
         directive.leave_out(advice);
         false
     }
 
-    /// Sets `on_acquire` or `on_release` of a VIP.
+    /// Sets a program of a VIP, such as `on_acquire`.
     pub(super) fn set_hook(&self, keys: &mut Keys, key: &str, directive: &Directive, command: &Command<'_>) {
         if self.accepts(directive, command, || format!("{key} = {}", command.hook())) {
             keys.set(key, command.hook());

@@ -56,9 +56,7 @@ pub(in crate::cli::migrate) fn lead(
 /// The other program has failed over between two machines, so lvsd must not silently stop doing that.
 fn check_failover(cluster: &Cluster) -> anyhow::Result<()> {
     ensure!(
-        cluster.nodes.len() > 2
-            || cluster.tie_break.is_some()
-            || cluster.policy == NoQuorumPolicy::Ignore,
+        cluster.nodes.len() > 2 || cluster.tie_break.is_some() || cluster.policy == NoQuorumPolicy::Ignore,
         "two machines cannot fail over without a third vote; repeat the import with --gateway ADDRESS, or with --witness NAME=ADDRESS"
     );
     Ok(())

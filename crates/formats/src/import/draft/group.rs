@@ -36,7 +36,7 @@ pub(in crate::import) struct Group {
     pub(in crate::import) has_assumed_scores: bool,
     /// The placement keys other than `prefer`, such as `stickiness`.
     pub(in crate::import) keys: Keys,
-    /// The VIP's `on_acquire` and `on_release` programs.
+    /// The VIP's programs, such as `on_acquire`.
     pub(in crate::import) hooks: Keys,
     /// The VIP's `routes` and `rules`.
     pub(in crate::import) routing: Keys,
@@ -146,37 +146,25 @@ impl Group {
     fn note_monitors(&self, notes: &mut Notes) {
         let scores = self.prefer.iter().map(|(_, score)| score.get()).minmax().into_option();
         let spread = scores.map_or(0, |(low, high)| high - low);
-        if self.has_required_monitor() {
-            if !self.keys.has("stickiness") && spread > 0 {
-                let advice = "a tracked script, process or interface without a weight is a required monitor, and an owner on which it passes keeps \
-                              the VIP: for a return to the preferred director, or a failover after a lost VLAN, take `required` out, unless the VIP must never be where \
-                              the monitor fails";
-                notes.add(&self.at, self.title(), advice);
-            }
-            for (at, weight) in &self.weights {
-                let advice = "its failure no longer moves the VIP, because an owner stays while its required monitors pass: give \
-                              `required = true` to all monitors of the [[vip]], or to none";
-                notes.add(at, format!("weight {weight}"), advice);
-            }
-            return;
-        }
-
         let are_equal = self.weights.iter().map(|(_, weight)| weight.unsigned_abs()).all_equal();
         for (at, weight) in &self.weights {
-            let before = if self.keys.has("stickiness") {
-                "with `nopreempt`, it did not move the VIP".to_owned()
+            let setting = format!("weight {weight}");
+            let title = self.title();
+            let moves = format!("now {title} moves to a director on which the monitor passes");
+            if !are_equal {
+                let advice = format!(
+                    "it differs from the other weights; now each failed monitor counts the same, and moves {title}: check its `monitor`"
+                );
+                notes.add(at, setting, advice);
+            } else if self.keys.has("stickiness") {
+                notes.inform(at, setting, format!("with `nopreempt`, a failure had no effect; {moves}"));
             } else if i32::from(*weight).abs() <= spread {
-                format!("it did not outweigh the difference of {spread} between the priorities")
-            } else if are_equal {
-                continue;
-            } else {
-                "it differs from the other weights".to_owned()
-            };
-            let advice = format!(
-                "{before}; now each failed monitor counts the same, and moves {}: check its `monitor`",
-                self.title()
-            );
-            notes.add(at, format!("weight {weight}"), advice);
+                notes.inform(
+                    at,
+                    setting,
+                    format!("it did not outweigh the difference of {spread} between the priorities; {moves}"),
+                );
+            }
         }
     }
 

@@ -127,16 +127,19 @@ impl Draft {
                 .with("links", Value::texts(&node.links))
                 .with_some("role", node.is_witness.then_some("witness"))
         });
-        let comment = "The file `authkeys` next to this one has the keys that sign heartbeats. All nodes need the same.";
+        let comment = "`lvsd migrate` gives all nodes this file, and creates the keys that sign heartbeats in the file `authkeys` next to it.";
         let keys = Keys::default().with("name", "lvs").with("nodes", nodes.collect::<Value>());
         let mut section = Section { header: "[cluster]", comments: vec![comment.to_owned()], keys };
         section.keys.extend(&self.cluster);
         if !self.ping_hosts.is_empty() {
             let ping = Keys::default().with("hosts", Value::texts(&self.ping_hosts));
             section.keys.set("ping", ping.with_some("dampen", self.dampen));
-            if self.nodes.len() == 2 {
-                section.keys.set("tie_break", "ping");
-            }
+        }
+        if self.nodes.len() == 2 {
+            let by_gateway =
+                self.gateway.map(|gateway| Keys::default().with("gateway", gateway.to_string()).into());
+            let by_ping = (!self.ping_hosts.is_empty()).then(|| Value::from("ping"));
+            section.keys.set_if_some("tie_break", by_gateway.or(by_ping));
         }
         Some(section)
     }

@@ -163,6 +163,7 @@ fn add_hooks(group: &mut Group, script: &Directive, machine: &Machine) {
             [program.as_str()].into_iter().chain(arguments).chain([action]).collect()
         };
         let command = Command::new(words.into_iter().map(str::to_owned).collect(), Some("root"));
+        let command = if is_unit { command } else { command.without_sandbox() };
         machine.programs.set_hook(&mut group.hooks, key, script, &command);
     }
 }

@@ -13,9 +13,11 @@ use crate::import::programs::Command;
 use crate::import::words::{Role, Syntax, signs, split};
 
 /// Each VIP hook with the keepalived directives that map to it, and the VRRP state that `notify` receives as an argument.
-const HOOKS: [(&str, &[&str], &str); 2] = [
+const HOOKS: [(&str, &[&str], &str); 4] = [
     ("on_acquire", &["notify_master", "notify"], "MASTER"),
-    ("on_release", &["notify_backup", "notify", "notify_stop"], "BACKUP"),
+    ("on_release", &["notify_backup", "notify"], "BACKUP"),
+    ("on_fault", &["notify_fault", "notify"], "FAULT"),
+    ("on_stop", &["notify_stop", "notify"], "STOP"),
 ];
 
 /// keepalived's default user for scripts, used if the account exists and the file names no user.
@@ -92,7 +94,7 @@ pub(super) fn user<'a>(directive: Option<&'a Directive>, index: usize, director:
     own.or(general).unwrap_or(*DEFAULT_USER)
 }
 
-/// The programs that run when one of the instances or groups becomes master or backup.
+/// The programs that run when one of the instances or groups changes its state.
 pub(super) fn hooks(
     blocks: &[&Directive],
     director: &Director,
@@ -116,14 +118,10 @@ pub(super) fn hooks(
                 };
                 arguments = vec![kind, owner.peek(1), state, priority];
             }
-            let command = command_with(directive, &arguments, user(Some(directive), 2, director));
+            let command =
+                command_with(directive, &arguments, user(Some(directive), 2, director)).without_sandbox();
             match keys.get(key) {
-                None => {
-                    machine.programs.set_hook(&mut keys, key, directive, &command);
-                    if keys.has(key) {
-                        note_other_calls(owner, directive);
-                    }
-                }
+                None => machine.programs.set_hook(&mut keys, key, directive, &command),
                 Some(first) if *first == command.hook() => {}
                 Some(_) => directive.note(format!(
                     "it is not in `{key}`, since a VIP has one such program: call both from a script"
@@ -131,32 +129,14 @@ pub(super) fn hooks(
             }
         }
     }
-
-    for owner in blocks {
-        if let Some(fault) = owner.block.peek("notify_fault")
-            && let Some(backup) = owner.block.peek("notify_backup")
-            && (1..3).all(|index| fault.peek(index) == backup.peek(index))
-        {
-            fault.excuse("`on_release` also runs after a fault");
-        }
-    }
     keys
 }
 
-/// Notes how the calls of a converted script change. lvsd knows only whether a director owns a VIP, while VRRP has further states.
-fn note_other_calls(owner: &Directive, script: &Directive) {
-    let advice = match script.name() {
-        "notify" => {
-            "it gets BACKUP instead of FAULT and STOP, and always the same priority; for faults, use an [[alert]] with `run` and \
-             on = [\"vip_fault\"]"
+/// Keeps `on_release` from also running after a fault and at a stop, where keepalived ran no `notify_backup`.
+pub(super) fn limit_to_backup(hooks: &mut Keys) {
+    for key in ["on_fault", "on_stop"] {
+        if hooks.has("on_release") && !hooks.has(key) {
+            hooks.set(key, "none");
         }
-        "notify_backup" if owner.block.peek("notify_fault").is_none() => {
-            "as `on_release`, it also runs when the VIP leaves after a fault or a stop: check that it suits these cases"
-        }
-        "notify_stop" => {
-            "as `on_release`, it also runs after each failover, and when lvsd starts without the VIP"
-        }
-        _ => return,
-    };
-    script.note(advice);
+    }
 }

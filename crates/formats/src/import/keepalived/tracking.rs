@@ -75,9 +75,14 @@ fn add_interfaces(owner: &Directive, group: &mut Group, allows_weights: bool) {
         } else {
             let pace = Pace { fall: 1, rise: 1, ..Pace::new(INTERVAL, INTERVAL) };
             let monitor = pace.apply(monitor("link").with("interface", line.name()));
-            add(group, monitor.with_some("required", (weight == 0).then_some(true)), source, weight);
+            add(group, required_if(monitor, weight == 0), source, weight);
         }
     }
+}
+
+/// Without a weight, a failure bars the director. VRRP knows nothing about a program's state, and elects among all other directors.
+fn required_if(monitor: Monitor, is_required: bool) -> Monitor {
+    if is_required { monitor.with("required", true).with("stateless", true) } else { monitor }
 }
 
 fn add(group: &mut Group, monitor: Monitor, source: &Directive, weight: i16) {
@@ -145,16 +150,15 @@ fn script(script: &Directive, is_required: bool, director: &Director, machine: &
         script.leave_out("it has no `script`");
         return None;
     };
-    let command = command(line, user(block.find("user"), 1, director));
+    let command = command(line, user(block.find("user"), 1, director)).without_sandbox();
     let interval = block.find("interval").and_then(|setting| time(setting, &INTERVALS)).unwrap_or(INTERVAL);
     let timeout = block.find("timeout").and_then(|setting| time(setting, &TIMEOUTS));
     let count = |name| {
         block.find(name).and_then(|setting| Some(limited(setting, setting.number()?, &COUNTS))).unwrap_or(1)
     };
     let timeout = timeout.unwrap_or_else(|| limited(script, interval, &TIMEOUTS));
-    let monitor = Pace { fall: count("fall"), rise: count("rise"), ..Pace::new(interval, timeout) }
-        .apply(command.monitor())
-        .with_some("required", is_required.then_some(true));
+    let pace = Pace { fall: count("fall"), rise: count("rise"), ..Pace::new(interval, timeout) };
+    let monitor = required_if(pace.apply(command.monitor()), is_required);
 
     if command.looks_for_keepalived() {
         script.leave_out(
@@ -168,7 +172,7 @@ fn script(script: &Directive, is_required: bool, director: &Director, machine: &
             Value::from(monitor)
         ));
     } else {
-        machine.programs.review(line, &command, is_required);
+        machine.programs.review_vip_monitor(line, &command, timeout, is_required);
         return Some(monitor);
     }
     None
@@ -194,7 +198,7 @@ fn process(definition: &Directive, is_required: bool) -> Option<Monitor> {
             let rise = count("fork_delay").unwrap_or(1);
             let monitor = Pace { fall, rise, ..Pace::new(INTERVAL, INTERVAL) }
                 .apply(monitor("process").with("name", name.as_str()));
-            return Some(monitor.with_some("required", is_required.then_some(true)));
+            return Some(required_if(monitor, is_required));
         }
         _ => {
             "type = \"process\" neither compares command lines nor counts: give the [[vip]] a `monitor` that runs pgrep with user = \"root\""

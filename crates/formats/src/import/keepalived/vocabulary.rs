@@ -14,8 +14,8 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
                 sni_name, url, path, status_code, digest, regex, regex_no_match, regex_options, helo_name, host, type, name, payload, \
                 require_reply, misc_path, misc_timeout, misc_dynamic, user, vrrp_instance, vrrp_sync_group, group, interface, priority, \
                 nopreempt, preempt_delay, virtual_ipaddress, virtual_ipaddress_excluded, virtual_routes, virtual_rules, notify, \
-                notify_master, notify_backup, notify_stop, script, interval, timeout, rise, fall, weight, process, delay, fork_delay, \
-                terminate_delay, advert_int, down_timer_adverts, vrrp_down_timer_adverts, vrrp_startup_delay, vrrp_delay_after_boot",
+                notify_master, notify_backup, notify_fault, notify_stop, script, interval, timeout, rise, fall, weight, process, \
+                delay, fork_delay, terminate_delay, advert_int, down_timer_adverts, vrrp_down_timer_adverts, vrrp_startup_delay, vrrp_delay_after_boot",
     idle: &[
         ("", "virtual_server_group"),
         ("global_defs", "script_user, default_interface, vrrp_down_timer_adverts"),
@@ -51,7 +51,6 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
             "files do not move VIPs; use `lvsd node standby`, or `lvsd vip move`",
         ),
         ("track_bfd, bfd_instance", "BFD does not move VIPs; use --ping ADDRESS"),
-        ("notify_fault", "use an [[alert]] with `run` and on = [\"vip_fault\"]; `on_release` runs, too"),
         (
             "notify_fifo, vrrp_notify_fifo, lvs_notify_fifo, notify_deleted",
             "use an [[alert]], or `lvsd events`",

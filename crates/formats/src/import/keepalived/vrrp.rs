@@ -122,6 +122,9 @@ fn group(
 
     let mut group = Group::new(&owner.at, owner.word(1), addresses);
     group.hooks = scripts::hooks(blocks, director, machine, priorities);
+    if is_cluster {
+        scripts::limit_to_backup(&mut group.hooks);
+    }
     tracking::excuse_own_interfaces(blocks, &group);
     routes::add(blocks, &mut group, machine, is_cluster);
     if !is_cluster {

@@ -1,4 +1,6 @@
 //! Searches scripts for commands that stop working when lvsd runs them. The search is by patterns, so it cannot find everything.
+//!
+//! The findings about files, processes and privileges concern only programs in the sandbox: checks of realservers, and alerts.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,6 +19,30 @@ const OLD_PROGRAMS: [&str; 3] = ["keepalived", "ldirectord", "heartbeat"];
 const WRITABLE: [&str; 5] =
     ["/proc/sys/net/", "/var/spool/", "/var/log/lvsd/", "/var/lib/lvsd/", "/run/lvsd/"];
 
+/// The commands and API paths with which the common providers assign an address.
+const ASSIGNMENTS: &str = "(?i)assign[-_]?private[-_]?ip|assign[-_]?ipv6|associate[-_]?(eip)?[-_]?address|replace[-_]route|\
+    floating[-_ ]?ip|reserved[-_]ip|elastic-ip|flexible-ip|assign-ip|alias[-_]?ip|network-interfaces update|add-access-config|\
+    nic ip-config|api\\.hetzner\\.cloud|robot-ws\\.your-server\\.de|api\\.digitalocean\\.com|api\\.ovh\\.com";
+
+/// The programs through which a script reaches a provider.
+const CLIENTS: [&str; 15] = [
+    "aliyun",
+    "aws",
+    "az",
+    "curl",
+    "doctl",
+    "exo",
+    "gcloud",
+    "hcloud",
+    "neutron",
+    "oci",
+    "openstack",
+    "python",
+    "python3",
+    "scw",
+    "wget",
+];
+
 /// What a line of a script does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Finding {
@@ -26,6 +52,8 @@ pub(super) enum Finding {
     LooksFor(&'static str),
     /// The old program is named in a way that the search does not understand.
     Mentions(&'static str),
+    /// The script has a cloud provider send the packets of an address to this machine.
+    CallsProvider,
     UsesFiles,
     UsesPrivateFile,
     ListsProcesses,
@@ -53,6 +81,8 @@ impl Finding {
             Self::Mentions(old) => format!(
                 "names {old}, which no longer runs: it must not start or look for it, and must end with status 1 instead of stopping it"
             ),
+            Self::CallsProvider => "asks a provider for the address: add retry = true to `on_acquire`, and arp_probe = false to the [[vip]], \
+                since such a network can answer ARP for a dead machine. Two directors also need --witness there".into(),
             Self::UsesPrivateFile => "names a file that only some users can read, but now runs without privileges: write the former `user`".into(),
             Self::UsesFiles => "uses a file that the unit of lvsd may keep from it, since the file system is read-only, /tmp is private, \
                 and /home and /root are hidden: run `systemctl edit lvsd`, and add `ReadWritePaths=`, `PrivateTmp=no` or `ProtectHome=no`".into(),
@@ -66,8 +96,12 @@ impl Finding {
 
 /// Searches the text of a script file.
 pub(super) fn script(text: &str) -> Findings {
-    let interpreter = text.lines().next().filter(|line| line.starts_with("#!"));
-    search(text, interpreter.is_none_or(|line| line.split_whitespace().any(|word| word.ends_with("sh"))))
+    search(text, is_shell(text))
+}
+
+pub(super) fn is_shell(script: &str) -> bool {
+    let interpreter = script.lines().next().filter(|line| line.starts_with("#!"));
+    interpreter.is_none_or(|line| line.split_whitespace().any(|word| word.ends_with("sh")))
 }
 
 /// Searches lines of commands. Only in a shell does `>` write a file.
@@ -80,6 +114,9 @@ pub(super) fn search(text: &str, is_shell: bool) -> Findings {
         let mut line_findings: Vec<Finding> = commands.flat_map(command).collect();
         if line.contains("ipvsadm") {
             line_findings.push(Finding::CallsIpvsadm);
+        }
+        if calls_provider(line, is_shell) {
+            line_findings.push(Finding::CallsProvider);
         }
         if is_shell && redirects(code) {
             line_findings.push(Finding::UsesFiles);
@@ -95,6 +132,16 @@ pub(super) fn search(text: &str, is_shell: bool) -> Findings {
         }
     }
     findings
+}
+
+/// In a shell script, such words also occur in the names of variables and in messages, so the line must have a client or a URL too.
+fn calls_provider(line: &str, is_shell: bool) -> bool {
+    static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| Regex::new(ASSIGNMENTS).expect("a valid pattern"));
+    let has_client = || {
+        let mut names = words(line).filter_map(|word| word.rsplit('/').next());
+        line.contains("https://") || names.any(|name| CLIENTS.contains(&name))
+    };
+    ASSIGNMENT.is_match(line) && (!is_shell || has_client())
 }
 
 /// The old program that a line names outside comments, messages and the paths of other files.
@@ -133,7 +180,7 @@ pub(super) fn private_file(text: &str) -> Option<(Finding, usize)> {
 }
 
 /// Removes quoted texts of several words, unless the shell runs them.
-fn without_messages(line: &str) -> Cow<'_, str> {
+pub(super) fn without_messages(line: &str) -> Cow<'_, str> {
     static QUOTED: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r#"(-c\s+)?("([^"\\]|\\.)*"|'[^']*')"#).expect("a valid pattern"));
     QUOTED.replace_all(line, |found: &Captures<'_>| {
@@ -151,7 +198,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Searches one command or pipeline.
-fn command(text: &str) -> Vec<Finding> {
+pub(super) fn command(text: &str) -> Vec<Finding> {
     let stages = text.split(['|', '`']).flat_map(|part| part.split("$("));
     let names: Vec<&str> = stages
         .flat_map(|stage| {
@@ -212,7 +259,9 @@ fn redirects(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::Finding::{ListsProcesses, LooksFor, Mentions, NeedsPrivileges, Starts, Stops, UsesFiles};
+    use super::Finding::{
+        CallsProvider, ListsProcesses, LooksFor, Mentions, NeedsPrivileges, Starts, Stops, UsesFiles,
+    };
 
     #[test]
     fn commands_are_told_from_messages_and_paths() {
@@ -238,6 +287,9 @@ mod tests {
             ("logger 'stop keepalived' # killall keepalived", None),
             ("/etc/keepalived/proxy stop >/dev/null 2>&1", None),
             ("echo 1 >/proc/sys/net/ipv4/ip_forward", None),
+            ("aws ec2 assign-private-ip-addresses --allow-reassignment", Some(CallsProvider)),
+            ("hcloud floating-ip assign web $(hostname)", Some(CallsProvider)),
+            ("ip address show | grep -q $FLOATING_IP", None),
             ("#!/usr/bin/perl\nexit($a > $b);", None),
         ];
         for (text, expected) in table {

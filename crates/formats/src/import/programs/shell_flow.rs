@@ -1,0 +1,222 @@
+//! Follows a tracked shell script far enough to tell whether it fails where it stops the old program, and whether it always times out.
+//!
+//! A failure moves the VIP, as the stop did. The script is not parsed completely, so a stop counts as a failure only in three plain cases:
+//! `exit 1` follows; the script has slept beyond its timeout; or the last command is `killall` or `pkill`, which fails without a process.
+
+use std::time::Duration;
+
+use super::review::{self, Finding};
+
+pub(super) struct Flow {
+    pub(super) stops: Vec<Stop>,
+    /// The line of a `sleep` outside all conditions with which the script reaches its timeout.
+    pub(super) long_sleep: Option<usize>,
+}
+
+pub(super) struct Stop {
+    pub(super) line: usize,
+    pub(super) program: &'static str,
+    /// Whether the script certainly fails if it comes here.
+    pub(super) is_failure: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Token {
+    /// `if`, `case` or `{`.
+    Open,
+    /// `else`, `elif` or `;;`.
+    Branch,
+    /// `fi`.
+    CloseIf,
+    /// `esac` or `}`.
+    Close,
+    /// A keyword of a loop.
+    Loop,
+    /// `&&` or `||`.
+    Condition,
+    Command {
+        line: usize,
+        text: String,
+    },
+}
+
+/// A real script has one or two stops. The limit bounds the searches that follow each of them.
+const MAX_STOPS: usize = 16;
+
+pub(super) fn follow(script: &str, timeout: Duration) -> Flow {
+    let tokens = tokens(script);
+    let mut flow = Flow { stops: Vec::new(), long_sleep: None };
+    // How long the script has certainly slept, now and at the beginning of each open block.
+    let mut slept = Duration::ZERO;
+    let mut blocks = Vec::new();
+    let mut is_conditional = false;
+    let mut rest = tokens.as_slice();
+    while let [token, following @ ..] = rest {
+        match token {
+            Token::Open => blocks.push(slept),
+            Token::Branch => slept = blocks.last().copied().unwrap_or(slept),
+            Token::CloseIf | Token::Close => slept = blocks.pop().unwrap_or(slept),
+            Token::Loop | Token::Condition => {}
+            Token::Command { line, text } => {
+                if let Some(time) = sleep_time(text).filter(|_| !is_conditional) {
+                    slept = slept.saturating_add(time);
+                    if blocks.is_empty() && slept >= timeout {
+                        flow.long_sleep.get_or_insert(*line);
+                    }
+                }
+                if let Some(program) = stopped_program(text).filter(|_| flow.stops.len() < MAX_STOPS) {
+                    let is_failure = slept >= timeout
+                        || exits_with_failure(following)
+                        || (kills(text) && is_end(following));
+                    flow.stops.push(Stop { line: *line, program, is_failure });
+                }
+            }
+        }
+        is_conditional = *token == Token::Condition;
+        rest = following;
+    }
+    flow
+}
+
+fn tokens(script: &str) -> Vec<Token> {
+    let mut tokens = Vec::new();
+    for (number, line) in (1..).zip(script.lines()).filter(|(_, line)| !line.trim_start().starts_with('#')) {
+        let code = review::without_messages(line);
+        let code = code.split(" #").next().unwrap_or_default();
+        let code = code.replace(";;", ";else;").replace("&&", ";&&;").replace("||", ";&&;");
+        for part in code.split(';') {
+            add_tokens(&mut tokens, number, part);
+        }
+    }
+    tokens
+}
+
+/// Adds the keywords at the beginning of a command, and then the command itself.
+fn add_tokens(tokens: &mut Vec<Token>, line: usize, command: &str) {
+    let mut words = command.split_whitespace().peekable();
+    while let Some(word) = words.peek() {
+        match *word {
+            "if" | "case" | "{" => tokens.push(Token::Open),
+            "else" | "elif" => tokens.push(Token::Branch),
+            "fi" => tokens.push(Token::CloseIf),
+            "esac" | "}" => tokens.push(Token::Close),
+            "for" | "while" | "until" | "do" | "done" => tokens.push(Token::Loop),
+            "&&" => tokens.push(Token::Condition),
+            "function" | "then" => {}
+            _ if word.ends_with("(){") => tokens.push(Token::Open),
+            _ if word.ends_with("()") => {}
+            _ => break,
+        }
+        words.next();
+    }
+    let words: Vec<&str> = words.collect();
+    if !words.is_empty() {
+        tokens.push(Token::Command { line, text: words.join(" ") });
+    }
+    // `function name {`
+    if words.last() == Some(&"{") {
+        tokens.push(Token::Open);
+    }
+}
+
+fn sleep_time(command: &str) -> Option<Duration> {
+    let (program, argument) = command.split_once(' ')?;
+    let seconds = argument
+        .trim_end_matches('s')
+        .parse()
+        .ok()
+        .filter(|_| program.rsplit('/').next() == Some("sleep"))?;
+    Duration::try_from_secs_f64(seconds).ok()
+}
+
+fn stopped_program(command: &str) -> Option<&'static str> {
+    review::command(command).into_iter().find_map(|finding| match finding {
+        Finding::Stops(program) => Some(program),
+        _ => None,
+    })
+}
+
+fn kills(command: &str) -> bool {
+    let program =
+        command.trim_start_matches("sudo ").split(' ').next().and_then(|path| path.rsplit('/').next());
+    matches!(program, Some("killall" | "pkill")) && !command.contains('|') && !command.ends_with('&')
+}
+
+/// Whether unconditional commands lead to an `exit` with another status than 0.
+fn exits_with_failure(following: &[Token]) -> bool {
+    let mut commands = following.iter().map_while(|token| match token {
+        Token::Command { text, .. } => Some(text),
+        _ => None,
+    });
+    let exit = commands
+        .find(|text| matches!(text.split(' ').next(), Some("exit" | "return" | "break" | "continue")));
+    exit.and_then(|text| text.strip_prefix("exit ")?.parse::<u8>().ok()).is_some_and(|status| status != 0)
+}
+
+/// Whether no further command runs: only the ends and the other branches of `if` follow.
+fn is_end(following: &[Token]) -> bool {
+    // The number of blocks that must close before commands run again.
+    let mut skipped = 0_usize;
+    for token in following {
+        match token {
+            Token::Branch if skipped == 0 => skipped = 1,
+            Token::Open if skipped > 0 => skipped += 1,
+            Token::CloseIf => skipped = skipped.saturating_sub(1),
+            Token::Close if skipped > 1 => skipped -= 1,
+            Token::Branch | Token::Loop | Token::Condition | Token::Command { .. } if skipped > 0 => {}
+            _ => return false,
+        }
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(2);
+
+    #[test]
+    fn a_stop_is_a_failure_only_if_the_script_certainly_fails() {
+        let table = [
+            ("pidof nginx || systemctl stop keepalived", false),
+            ("pidof nginx || { systemctl stop keepalived; exit 1; }", true),
+            (
+                "if ! pidof nginx\nthen\n  service keepalived stop # give up\n  logger 'gave up'\n  exit 2\nfi",
+                true,
+            ),
+            ("if ! pidof nginx; then service keepalived stop; exit 0; fi", false),
+            ("if ! pidof nginx; then service keepalived stop; fi; exit 1", false),
+            ("systemctl stop keepalived && exit 1", false),
+            ("if a; then\n  if b; then\n    killall keepalived\n  fi\nfi", true),
+            ("if a; then pkill keepalived; else if b; then c; fi; d; fi", true),
+            ("if a; then pkill keepalived; else b; fi; c", false),
+            ("if a; then killall keepalived; fi; exit 0", false),
+            ("killall keepalived || true", false),
+            ("while true; do a || killall keepalived; done", false),
+            ("stop() { killall keepalived; }", false),
+            ("if a; then nginx; sleep 2; if a; then systemctl stop keepalived; fi; fi", true),
+            ("if a; then nginx; sleep 1; if a; then systemctl stop keepalived; fi; fi", false),
+            ("if a; then sleep 2; else systemctl stop keepalived; fi", false),
+            ("a || sleep 2; b || systemctl stop keepalived", false),
+            ("function wait {\nsleep 2\n}\nb || systemctl stop keepalived", false),
+        ];
+        for (script, is_failure) in table {
+            let stops: Vec<_> = follow(script, TIMEOUT).stops.iter().map(|stop| stop.is_failure).collect();
+            assert_eq!(stops, [is_failure], "{script}");
+        }
+    }
+
+    #[test]
+    fn only_unconditional_sleeps_always_reach_the_timeout() {
+        let table = [
+            ("for i in 1 2; do a || { exit 1; }\nsleep 3; done", Some(2)),
+            ("sleep 1\na\n/bin/sleep 1.5s", Some(3)),
+            ("if a; then sleep 3; fi", None),
+            ("sleep 1; sleep $PAUSE; sleep -5; sleep 1e99", None),
+        ];
+        for (script, line) in table {
+            assert_eq!(follow(script, TIMEOUT).long_sleep, line, "{script}");
+        }
+    }
+}
