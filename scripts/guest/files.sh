@@ -8,7 +8,7 @@ LAB_PACKAGES="busybox-static cpio kmod nftables qemu-system-x86 xz-utils zstd"
 
 # The Debian packages that packet tests use. Their dependencies are added.
 TEST_PACKAGES="bird2 busybox-static curl dmsetup e2fsprogs frr ipvsadm iproute2 iputils-arping iputils-ping keepalived kmod ldirectord libnss-systemd
-    iptables mon mount nftables nginx-light openssl procps python3 systemd tcpdump util-linux vsftpd"
+    iptables mon mount nftables nginx-light openssl procps psmisc python3 systemd tcpdump util-linux vsftpd"
 
 # The version of PostgreSQL in this machine's Debian.
 export LVSD_POSTGRESQL=15

@@ -8,6 +8,7 @@ use failover::{BootTime, Role};
 use ring::hmac;
 
 use crate::cluster::peers::KeyHash;
+use crate::kernel::random;
 
 pub const LIFETIME_MINUTES: u64 = 15;
 const LIFETIME: Duration = Duration::from_secs(LIFETIME_MINUTES * 60);
@@ -27,7 +28,7 @@ pub struct Token {
 impl Token {
     /// Makes a token that no daemon knows.
     pub fn generate(director: KeyHash) -> std::io::Result<Self> {
-        Ok(Self { secret: crate::kernel::random()?, director })
+        Ok(Self { secret: random()?, director })
     }
 
     /// Whether a text is this token. The secrets are compared in constant time.

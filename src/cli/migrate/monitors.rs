@@ -1,6 +1,6 @@
 //! Runs the monitors of the VIPs as the daemon will: in a copy of its unit, with all drop-ins.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::ExitCode;
 use std::{env, fs};
@@ -83,7 +83,7 @@ async fn try_monitor(prober: &Prober, vip: &Vip, entry: &VipMonitor) -> Option<F
     let monitor = &entry.monitor;
     // A monitor of a VIP has its own address and port, if its type needs them.
     let address =
-        SocketAddr::new(monitor.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), monitor.port.unwrap_or(0));
+        SocketAddr::new(monitor.address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), monitor.port.unwrap_or(0));
     let mut detail = String::new();
     for attempt in 0..monitor.pace.fall.get().min(MAX_ATTEMPTS) {
         if attempt > 0 {
@@ -94,7 +94,7 @@ async fn try_monitor(prober: &Prober, vip: &Vip, entry: &VipMonitor) -> Option<F
         if outcome.code.passed() {
             return None;
         }
-        detail = outcome.detail.to_string();
+        detail = outcome.detail;
     }
     Some(Failure { vip: vip.name.to_string(), monitor: entry.name(), required: entry.required, detail })
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use ipnet::IpNet;
 use lvsd::config::Config;
 use lvsd::kernel::address::Addresses;
-use lvsd::kernel::{InterfaceAddress, KernelState};
+use lvsd::kernel::{InterfaceAddress, KernelState, Link};
 
 /// keepalived creates its interfaces within this time after its start.
 const CREATION_TIME: Duration = Duration::from_secs(2);
@@ -96,7 +96,7 @@ pub(super) fn return_addresses(addresses: &[IpNet]) -> anyhow::Result<()> {
 /// Finds an address on an interface with a virtual MAC address.
 fn find(state: &KernelState, net: IpNet) -> Option<&InterfaceAddress> {
     let mut copies = state.addresses.iter().filter(|address| address.net.addr() == net.addr());
-    copies.find(|address| state.links.get(&address.interface).is_some_and(|link| link.has_virtual_mac()))
+    copies.find(|address| state.links.get(&address.interface).is_some_and(Link::has_virtual_mac))
 }
 
 /// The copies of an address on other interfaces than `lo` and those with a virtual MAC address.

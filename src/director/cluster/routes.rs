@@ -89,8 +89,11 @@ impl ClusterRoutes {
 
 fn faulty_vips(view: &View, me: Option<NodeId>) -> Vec<VipId> {
     let Some(node) = me.and_then(|me| view.node(me)) else { return Vec::new() };
-    let faults = node.status.faults.iter();
-    let unlinked = faults.filter(|(_, fault)| matches!(fault, VipFault::LinkDown | VipFault::NoInterface));
+    let unlinked = node
+        .status
+        .faults
+        .iter()
+        .filter(|(_, fault)| matches!(fault, VipFault::LinkDown | VipFault::NoInterface));
     let barred = node.status.verdicts.iter().filter(|verdicts| verdicts.failing & verdicts.required != 0);
     let mut faulty: BTreeSet<_> =
         unlinked.map(|(vip, _)| *vip).chain(barred.map(|verdicts| verdicts.vip)).collect();

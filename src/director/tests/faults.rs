@@ -155,7 +155,7 @@ impl Setup {
              [[vip]]\nname = 'vip'\naddresses = ['192.0.2.200/24']\ninterface = 'eth0'\non_release = {{ run = '/bin/{name}' }}"
         );
         let config = Config::parse(&self.machine.path(), text.as_bytes()).unwrap();
-        self.director.vip_programs.update(&config.vips, crate::director::vip_programs::Situation::default());
+        self.director.vip_programs.update(&config.vips, vip_programs::Situation::default());
         self.director.vip_programs.next_end().await;
     }
 

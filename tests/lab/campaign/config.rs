@@ -114,9 +114,10 @@ fn vip_monitors(scenario: &Scenario, vip: &Vip, address: &str) -> Option<String>
     let times = format!("interval = '{INTERVAL:?}', timeout = '{TIMEOUT:?}', fall = {FALL}");
     let mut monitors = Vec::new();
     if scenario.monitor.is_some() && vip.with.is_none() {
-        let required = scenario.monitor == Some(Monitor::Required);
+        let required = scenario.monitor != Some(Monitor::Preferred);
+        let stateless = if scenario.monitor == Some(Monitor::Stateless) { ", stateless = true" } else { "" };
         monitors.push(format!(
-            "{{ type = 'tcp', address = '127.0.0.1', port = {PROGRAM_PORT}, {times}, required = {required} }}"
+            "{{ type = 'tcp', address = '127.0.0.1', port = {PROGRAM_PORT}, {times}, required = {required}{stateless} }}"
         ));
     }
     if vip.has_link_monitor {

@@ -142,6 +142,7 @@ fn the_fixed_seeds_have_each_key_and_each_step() {
         ".vip.interface = \"auto\"",
         ".vip.monitor.type = \"link\"",
         ".vip.monitor.owner_only",
+        ".vip.monitor.stateless",
         ".vip.on_acquire.retry",
         ".vip.verify.run",
         ".vip.with",

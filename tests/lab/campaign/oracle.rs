@@ -146,7 +146,7 @@ impl History {
             }
             // docs/concepts/failover.md, "A VIP that follows a program": the owner releases the VIP at once.
             Some(Action::Begin(Fault::Program(node), _)) => {
-                phase.model.scenario.monitor == Some(Monitor::Required)
+                matches!(phase.model.scenario.monitor, Some(Monitor::Required | Monitor::Stateless))
                     && phase.forwarders[vip].first.contains(&node)
             }
             Some(Action::LoseMajority(_)) | None => true,

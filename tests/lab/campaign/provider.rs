@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use harness::three_directors::ThreeDirectors;
 
 pub(super) const KEYS: &str = "\
-    on_acquire = { run = './provider', args = ['assign'], user = 'root', retry = true }\n\
+    on_acquire = { run = './provider', args = ['assign'], user = 'root', sandbox = false, retry = true }\n\
     verify = { run = './provider', args = ['verify'], user = 'root', interval = '5s' }";
 
 /// Refuses the first request of each director for each VIP. One failure is below `migration_threshold`.

@@ -52,6 +52,8 @@ pub(super) struct Vip {
 pub(super) enum Monitor {
     Preferred,
     Required,
+    /// A required monitor that does not keep the VIP on its owner.
+    Stateless,
 }
 
 #[derive(Clone)]
@@ -132,7 +134,7 @@ impl Scenario {
         if self.vips.iter().any(|it| it.is_routed) {
             return;
         }
-        // In a pair, a VIP with a required monitor has no failover, and no step may leave clients without a director.
+        // In a pair, a stateful VIP has no failover, and no step may leave clients without a director.
         let kinds: &[Monitor] =
             if self.is_pair() { &[Monitor::Preferred] } else { &[Monitor::Preferred, Monitor::Required] };
         self.monitor = random.once_in(4).then(|| random.pick(kinds));
@@ -153,6 +155,9 @@ impl Scenario {
         }
         for vip in self.vips.iter_mut().filter(|vip| !vip.is_routed && vip.with.is_none()) {
             vip.has_owner_monitor = random.once_in(2);
+        }
+        if self.monitor == Some(Monitor::Preferred) && random.once_in(2) {
+            self.monitor = Some(Monitor::Stateless);
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod comparison;
 mod differential;
+mod floating;
 mod machine;
 mod servers;
 
@@ -47,8 +48,17 @@ fn keepalived_conf(index: usize) -> String {
 
 /// Starts keepalived with a file of this name in the node's directory.
 fn start_keepalived(node: &Node, file: &str, options: &[&str]) -> Process {
+    let mut command = keepalived_command(node, file, &[]);
+    command.args(options);
+    node.spawn("keepalived", command)
+}
+
+/// `launcher` is a command that starts keepalived, or empty.
+fn keepalived_command(node: &Node, file: &str, launcher: &[&str]) -> Command {
     let path = |name: &str| node.directory().join(name);
-    let mut command = Command::new("keepalived");
+    let words = [launcher, &["keepalived"]].concat();
+    let mut command = Command::new(words[0]);
+    command.args(&words[1..]);
     command
         .args(["--dont-fork", "--no-syslog", "--log-console", "--use-file"])
         .arg(path(file))
@@ -58,9 +68,8 @@ fn start_keepalived(node: &Node, file: &str, options: &[&str]) -> Process {
         .arg(path("vrrp.pid"))
         .arg("--checkers_pid")
         .arg(path("checkers.pid"))
-        .args(options)
         .process_group(0);
-    node.spawn("keepalived", command)
+    command
 }
 
 /// Ends keepalived and its child processes before they can remove anything, as `lvsd migrate` does.

@@ -1,5 +1,7 @@
 //! Runs the units in `configs` under systemd in the guest's initial network namespace.
 
+mod executor;
+
 use std::{
     fs::{self, Permissions},
     os::unix::fs::PermissionsExt,
@@ -62,7 +64,7 @@ fn the_units_start_restart_reload_and_stop_lvsd() {
     fs::copy(LVSD, "/usr/sbin/lvsd").unwrap();
     fs::create_dir_all("/etc/lvsd").unwrap();
     fs::write(FILE_PATH, FILE).unwrap();
-    for unit in ["lvsd.service", "lvsd-witness.service"] {
+    for unit in ["lvsd.service", "lvsd-witness.service", "lvsd-executor.service", "lvsd-executor.socket"] {
         fs::copy(repository().join("configs").join(unit), format!("/etc/systemd/system/{unit}")).unwrap();
     }
     run("systemctl daemon-reload").unwrap();
@@ -96,6 +98,7 @@ fn the_units_start_restart_reload_and_stop_lvsd() {
     assert_eq!(table(), reloaded, "the kernel must keep the services");
     a_refused_file_slows_the_restarts_down();
     monitors_see_other_units();
+    executor::scripts_run_as_under_keepalived();
     units_of_releases_start_programs();
     become_witness();
 }

@@ -73,6 +73,25 @@ fn a_pair_with_heartbeats_needs_no_gateway_but_reports_what_it_lacks() {
 }
 
 #[test]
+fn a_stateless_vip_fails_over_by_the_gateway() {
+    let mut settings = settings();
+    settings.declaration.vips[0].monitors =
+        vec![DeclaredMonitor { name: "proxy".into(), required: true, stateless: true }];
+    let mut net = Net::new(&settings);
+    net.plugged = [0, 1].into();
+    for id in 0..2 {
+        net.change_status(id, |status| {
+            status.verdicts = vec![Verdicts { vip: VIP, required: 1, failing: 0, unknown: 0 }]
+        });
+    }
+    net.run(LONG);
+    assert_eq!(net.owners(), [0]);
+    net.kill(0);
+    net.run(LONG);
+    assert_eq!(net.owners(), [1]);
+}
+
+#[test]
 fn a_vip_with_a_required_monitor_stays_by_the_gateway_but_is_not_acquired() {
     let mut settings = settings();
     settings.declaration.vips[0].monitors =

@@ -92,6 +92,24 @@ fn a_vip_is_only_where_its_required_monitor_passes_and_does_not_return() {
 }
 
 #[test]
+fn a_stateless_vip_returns_and_keeps_a_move_but_is_only_where_its_monitor_passes() {
+    let mut settings = settings(REQUIRED);
+    settings.declaration.vips[0].monitors[0].stateless = true;
+    let mut net = Net::new(&settings);
+    for (results, owner) in [("+++", Some(0)), ("---", None), ("-+-", Some(1)), ("++-", Some(0))] {
+        report(&mut net, REQUIRED, results);
+        assert_both_on(&net, owner);
+    }
+    net.move_vip(0, Some(1));
+    net.run(LONG);
+    assert_both_on(&net, Some(1));
+    assert!(!net.view(0).document.cib().moves.is_empty());
+
+    assert!(!settings.declaration.is_stateful("gateway"));
+    assert!(settings.declaration.at_level(crate::FormatLevel(5)).is_stateful("gateway"));
+}
+
+#[test]
 fn a_move_is_not_lost_on_a_node_that_has_just_regained_connectivity() {
     let mut net = started(REQUIRED, "+++");
     for realservers in [0, 2] {

@@ -37,7 +37,7 @@ pub(in crate::cli::migrate) fn lead(
 ) -> anyhow::Result<()> {
     let (machine, identity) = Machine::open(None, Role::Director, file)?;
     let name = machine.name.clone();
-    let text = config.text.expose().to_vec();
+    let text = config.text.expose().clone();
     let me = Participant::prepare(machine, socket, Some(unit), text.clone())?;
     check_failover(&me.cluster)?;
 
@@ -89,7 +89,8 @@ impl Migration<'_> {
         let install = Step::Install { heartbeat_keys: KeyRing::generate(random()?).to_text(), node_keys };
         let others: Vec<String> = self.guests.iter().map(|guest| guest.name.clone()).collect();
         let mut owners = self.take(&install, &others).map_err(unchanged)?;
-        owners.extend(self.take(&install, &[self.name.clone()]).map_err(unchanged)?);
+        let me = vec![self.name.clone()];
+        owners.extend(self.take(&install, &me).map_err(unchanged)?);
 
         let is_witness =
             |name: &String| self.me.cluster.node(name).is_some_and(|node| node.role == Role::Witness);
@@ -150,7 +151,7 @@ impl Migration<'_> {
     }
 
     fn finish(&mut self, result: &anyhow::Result<String>) {
-        let order = Order::Finish(result.as_ref().map(String::clone).map_err(|error| format!("{error:#}")));
+        let order = Order::Finish(result.as_ref().cloned().map_err(|error| format!("{error:#}")));
         for guest in &mut self.guests {
             // A guest that has left needs no result.
             let _ = self.runtime.block_on(guest.channel.send(&order));

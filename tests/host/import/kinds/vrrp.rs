@@ -34,7 +34,7 @@ fn each_vip_gets_its_own_monitors() {
         + "vrrp_script s { script /bin/true }\nvrrp_track_process p {\nprocess haproxy\nterminate_delay 1.5\n}";
     import("keepalived", &[("f", &text)])
         .has(&[
-            "required = true }\n\n[[vip]]\nname = \"b\"",
+            "required = true, stateless = true }\n\n[[vip]]\nname = \"b\"",
             r#"monitor = { type = "process", name = "haproxy", interval = "1s", fast_interval = "1s", timeout = "1s", fall = 3, rise = 1 }"#,
         ])
         .notes(&[]);
@@ -45,11 +45,11 @@ fn each_vip_gets_its_own_monitors() {
 fn a_weight_is_noted_only_if_its_effect_changes() {
     let track = |lines| pair(lines, "vrrp_script s {\nscript /bin/true\nweight -20\n}");
     track("track_script { s }").has(&["/bin/true"]).lacks("required").notes(&[]);
-    track("track_script {\ns\ns weight 0\n}\nnopreempt").notes(&["weight -20: its failure no longer moves"]);
-    track("track_script { s weight 2 }").notes(&["a:5: weight 2: ...difference of 10"]);
-    track("track_script { s }\nnopreempt").notes(&["a:10: weight -20: with `nopreempt`"]);
-    track("track_script { s weight 0 }\nnopreempt").has(&["required = true"]).notes(&[]);
-    track("track_script { s weight 0 }").notes(&["a:1: ...for a return to the preferred director"]);
+    track("track_script { s weight 2 }").notes(&["info: a:5: weight 2: ...difference of 10"]);
+    track("track_script { s }\nnopreempt").notes(&["info: a:10: weight -20: with `nopreempt`"]);
+    track("track_script { s weight 0 }").has(&["required = true, stateless = true"]).notes(&[]);
+    track("track_script { s }\ntrack_interface { eth1 weight -60 }")
+        .notes(&["differs from the other weights"; 2]);
 }
 
 #[test]
@@ -75,16 +75,21 @@ fn a_script_that_cannot_work_as_before_is_noted_once() {
     };
     tracked("pidof nginx || systemctl stop keepalived", "root")
         .has(&["required = true"])
-        .notes(&["a:9: ...line 2 of ...stops keepalived...status 1...the VIP has no owner"]);
+        .notes(&["a:9: ...line 2 of ...stops keepalived...add `exit 1`"]);
+    tracked("pidof nginx || killall keepalived", "root")
+        .notes(&["info: a:9: ...line 2 of ...now moves the VIP"]);
+    tracked("pidof nginx || exit 1\nsleep 3", "root")
+        .notes(&["line 3 of ...beyond the timeout of 1s...has no owner"]);
+    tracked("pidof keepalived", "root").notes(&["looks for keepalived...has no owner"]);
     tracked("systemctl start keepalived", "root").lacks("required").notes(&["starts keepalived"]);
     pair("track_script { s }", "vrrp_script s { script \"/bin/true keepalived\" }").notes(&["fail for ever"]);
-    tracked("pidof nginx", "nobody").notes(&["user = \"root\"...the VIP has no owner"]);
-    tracked("pidof nginx", "root").has(&["ReadWritePaths="]).notes(&[]);
+    tracked("sudo pidof nginx >/tmp/pid", "nobody")
+        .has(&["user = \"nobody\", sandbox = false", "all rights of its user"])
+        .lacks("ReadWritePaths")
+        .notes(&[]);
     let notify = |text| with_script(text, "notify_master \"SCRIPT up\"\nnotify_backup \"SCRIPT down\"", "");
-    notify("echo $1 >>/var/log/role\necho $1 >/tmp/role").has(&["on_release"]).notes(&[
-        "a:5: ...`systemctl edit lvsd`...`ReadWritePaths=`",
-        "a:6: ...after a fault...(also at b:6)",
-    ]);
+    notify("echo $1 >>/var/log/role").has(&["user = \"root\", sandbox = false"]).notes(&[]);
+    notify("aws ec2 associate-address").notes(&["line 2 of ...retry = true...arp_probe = false"]);
     notify("service keepalived restart")
         .lacks("on_acquire")
         .notes(&["left out: this program starts keepalived"; 2]);
@@ -101,7 +106,7 @@ fn directives_that_lose_nothing_are_no_notes() {
 fn further_tracked_interfaces_become_monitors() {
     pair("track_interface {\neth0\neth1\n}", "")
         .has(&[r#"monitor = { type = "link", interface = "eth1", "#, "required = true"])
-        .notes(&["is a required monitor"]);
+        .notes(&[]);
     pair("track_interface { eth1 weight -60 }", "").has(&[r#"type = "link""#]).lacks("required = true");
 }
 
@@ -141,14 +146,36 @@ fn more_instances_than_a_cluster_can_have_are_merged() {
 fn a_pair_is_told_first_that_it_needs_a_witness() {
     let text = instance("web", "eth0", "192.0.2.1", "use_vmac");
     import_files("keepalived", &[("master", text.as_bytes()), ("backup", text.as_bytes())], &NODES[..4])
-        .notes(&["two nodes: they need a witness or a ping host", "use_vmac"]);
+        .notes(&["two nodes: they need a third vote", "use_vmac"]);
 }
 
 #[test]
-fn other_calls_of_a_script_are_noted() {
-    pair("notify /bin/true", "").notes(&["BACKUP instead of FAULT"]);
-    pair("notify_backup /bin/true", "").notes(&["after a fault"]);
-    pair("notify_backup /bin/true\nnotify_fault /bin/true", "").notes(&[]);
+fn each_state_keeps_its_script() {
+    let states = ["MASTER", "BACKUP", "FAULT", "STOP"]
+        .map(|state| format!(r#"["INSTANCE", "web", "{state}", "110"]"#));
+    pair("notify /bin/true", "").has(&states.each_ref().map(String::as_str)).notes(&[]);
+    pair("notify_backup /bin/true", "").has(&["on_fault = \"none\"", "on_stop = \"none\""]).notes(&[]);
+    pair("notify_fault /bin/true\nnotify_stop /bin/false", "")
+        .has(&["on_fault = { run = \"/bin/true\"", "on_stop = { run = \"/bin/false\""])
+        .lacks("on_release")
+        .notes(&[]);
+}
+
+#[test]
+fn a_check_of_a_realserver_stays_in_the_sandbox() {
+    let service = "virtual_server 192.0.2.1 80 {\nprotocol TCP\nreal_server 10.0.0.1 80 { MISC_CHECK { misc_path \"SCRIPT\" } }\n}";
+    with_script("date >/var/log/check", "", service)
+        .lacks("sandbox =")
+        .notes(&["line 2 of ...`ReadWritePaths=`"]);
+}
+
+#[test]
+fn the_gateway_becomes_the_witness_of_a_pair() {
+    let text = instance("web", "eth0", "192.0.2.1", "");
+    let options = [&NODES[..4], &["--gateway", "192.0.2.254"]].concat();
+    import_files("keepalived", &[("f", text.as_bytes())], &options)
+        .has(&[r#"tie_break = { gateway = "192.0.2.254" }"#])
+        .notes(&["info: f: two nodes: the gateway 192.0.2.254 is their witness"]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! same calls of scripts, or the import has a note about the difference.
 
 mod pair;
+mod scripts;
 
 use harness::is_long_run;
 use harness::three_directors::VIP;
@@ -24,7 +25,6 @@ const HOOKS: &str =
 enum Aspect {
     Tables,
     Vips,
-    Calls,
 }
 
 /// What differs after the last step, and a part of the note that says so.
@@ -39,7 +39,6 @@ fn comparable(mut state: State, noted: Option<Noted>) -> State {
     match noted.map(|noted| noted.aspect) {
         Some(Aspect::Tables) => state.tables = State::default().tables,
         Some(Aspect::Vips) => state.vips = State::default().vips,
-        Some(Aspect::Calls) => state.calls = State::default().calls,
         None => {}
     }
     state
@@ -160,18 +159,14 @@ fn a_tracked_script_with_a_weight() {
 #[test]
 fn a_tracked_script_without_a_weight() {
     let text = SCRIPT.to_owned() + &preferred(&format!("{HOOKS}\ntrack_script {{\nworks\n}}"));
-    compare_in_long_run(&text, &[ScriptFails], Some(Noted { aspect: Aspect::Calls, note: "after a fault" }));
+    compare_in_long_run(&text, &[ScriptFails], None);
 }
 
 #[test]
 fn one_script_for_all_states() {
     let group = "vrrp_sync_group both {\ngroup {\nv1\nv2\n}\nnotify \"/bin/sh FILES/record\"\n}\n";
     let text = preferred("") + &instance(2, SECOND, PREFERS_FIRST) + group;
-    compare_in_long_run(
-        &text,
-        &[MasterIsCutOff],
-        Some(Noted { aspect: Aspect::Calls, note: "BACKUP instead of FAULT" }),
-    );
+    compare(&text, &[MasterIsCutOff, MasterReturns], None);
 }
 
 #[test]
