@@ -19,7 +19,7 @@ DEBIAN_TOOLS="crun,curl,keepalived,libtime-period-perl,mon-client,msmtp-mta,podm
 
 # The roots of machines in the guest (scripts/guest/machines.sh): name, suite of Debian, what the machines have besides systemd, and what
 # they can install besides the needs of lvsd. The last one installs packages as systems with RPM do.
-MACHINES="debian12 bookworm curl haproxy
+MACHINES="debian12 bookworm curl haproxy,keepalived
 debian13 trixie curl,openssh-server,python3-apt
 rpm bookworm openssh-server,python3,dnf,rpm,nftables"
 

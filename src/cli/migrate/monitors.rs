@@ -82,8 +82,10 @@ pub(in crate::cli) fn try_monitors(file: &Path) -> anyhow::Result<ExitCode> {
 async fn try_monitor(prober: &Prober, vip: &Vip, entry: &VipMonitor) -> Option<Failure> {
     let monitor = &entry.monitor;
     // A monitor of a VIP has its own address and port, if its type needs them.
-    let address =
-        SocketAddr::new(monitor.address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), monitor.port.unwrap_or(0));
+    let address = SocketAddr::new(
+        monitor.address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+        monitor.port.unwrap_or(0),
+    );
     let mut detail = String::new();
     for attempt in 0..monitor.pace.fall.get().min(MAX_ATTEMPTS) {
         if attempt > 0 {
