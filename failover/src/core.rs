@@ -114,6 +114,8 @@ pub struct Core {
     heartbeats: Heartbeats,
     election: Election,
     leases: Leases,
+    /// The VIPs that this node has had since before its start, and that no placement has given an owner since.
+    inherited: BTreeSet<VipId>,
     expiries: Expiries,
     grantor: Grantor,
     replica: Replica,
@@ -174,6 +176,7 @@ impl Core {
             heartbeats: Heartbeats::default(),
             election: Election::new(now, stored, random),
             leases: Leases::default(),
+            inherited: BTreeSet::new(),
             expiries: Expiries::default(),
             grantor: Grantor::new(now + hold_off),
             replica,
@@ -200,6 +203,7 @@ impl Core {
     /// Resumes a VIP whose addresses the previous process of this node left on its interface, until its lease ends.
     pub fn resume(&mut self, vip: VipId, end: BootTime) {
         self.leases.resume(&self.env, vip, end);
+        self.inherited.insert(vip);
         self.update_confirmations();
     }
 
@@ -281,6 +285,7 @@ impl Core {
         self.revise_voters();
         self.update_resignation();
         self.constraints.end_moves(&self.placements, self.membership.alive(&self.env));
+        self.update_inherited();
         self.update_leases();
         self.confirmations.follow(&self.env, &self.leases);
         self.election.update_quorum(&self.env, &mut self.out);
@@ -754,8 +759,7 @@ impl Core {
             self.leases.requests()
         } else {
             let placed_here = self.placements.vips.iter().filter(|placement| placement.owner == Some(me));
-            let inherited = self.leases.requests().into_iter().filter(|vip| self.awaits_placement(*vip));
-            let vips = placed_here.map(|placement| placement.vip).chain(inherited);
+            let vips = placed_here.map(|placement| placement.vip).chain(self.inherited.iter().copied());
             vips.filter(|vip| !self.abandons(*vip)).collect()
         };
         wanted.retain(is_wanted);
@@ -785,15 +789,14 @@ impl Core {
         self.grantor.retain_requested(me, &self.leases.requests());
     }
 
-    /// Whether this node has had a VIP since before its start, and the DC may have left that VIP without an owner only because it did not
-    /// know this node yet. For example, the partner of a migrating director has found the address in use by keepalived.
-    fn awaits_placement(&self, vip: VipId) -> bool {
+    /// Keeps a VIP in `inherited` while the DC may have left it without an owner only because it did not know this node yet. For example,
+    /// the partner of a migrating director has found the address in use by keepalived.
+    fn update_inherited(&mut self) {
         let Env { now, started, ref settings, .. } = self.env;
-        let is_inherited = self.leases.state(vip) == Some(lease::State::Held { since: started });
-        is_inherited
-            && self.leaving.is_none()
-            && self.placements.owner(vip).is_none()
-            && now < started + settings.initdead * 2
+        let is_available = self.leaving.is_none() && !self.constraints.standby.contains(settings.me);
+        let may_wait = is_available && now < started + settings.initdead * 2;
+        self.inherited
+            .retain(|vip| may_wait && self.leases.is_held(*vip) && self.placements.owner(*vip).is_none());
     }
 
     /// Sends heartbeats to all peers if they are due or the state has changed, and otherwise only to peers that await an acknowledgement.

@@ -168,7 +168,7 @@ build_disk() (
     remove_roots
     install_debian bookworm "$root" "$DEBIAN_TOOLS" "$DEBIAN_DOWNLOADS" & jobs+=($!)
     while read -r name suite packages downloads; do
-        install_debian "$suite" "$root.$name" "$packages" "nftables iputils-ping $downloads" & jobs+=($!)
+        install_debian "$suite" "$root.$name" "$packages" "nftables iputils-ping ${downloads//,/ }" & jobs+=($!)
     done <<<"$MACHINES"
     for job in "${jobs[@]}"; do wait "$job" || die "cannot install Debian"; done
     as_root mkdir "$root/roots"

@@ -11,9 +11,9 @@ instance() {
         'virtual_ipaddress {' 192.0.2.205/24 '}' '}'
 }
 
-# with_haproxy NAME PRIORITY: the script needs more rights than the unit of lvsd has.
+# with_haproxy NAME PRIORITY: the script starts HAProxy, and needs more rights than the unit of lvsd has.
 with_haproxy() {
-    printf '#!/bin/sh\npidof haproxy >/root/haproxy.pids\n' | write_file "$1" /etc/keepalived/check
+    printf '#!/bin/sh\npidof haproxy >/root/haproxy.pids || /usr/sbin/haproxy -D -f /etc/haproxy/haproxy.cfg\n' | write_file "$1" /etc/keepalived/check
     in_machine "$1" chmod 755 /etc/keepalived/check
     printf 'vrrp_script proxy {\nscript /etc/keepalived/check\ninterval 5\nfall 2\n}\n'
     instance "$2" $'track_script {\nproxy\n}'
@@ -44,7 +44,8 @@ check_traffic() {
 
 # switch_to_lvsd: the commands of docs/migration/steps.md.
 switch_to_lvsd() {
-    local leader
+    local leader proxy
+    proxy=$(in_machine lb1 pidof haproxy || :)
     cp "$MACHINES_DIRECTORY"/lb2/root/etc/keepalived/keepalived.conf "$MACHINES_DIRECTORY"/lb1/root/root/lb2.conf
     check "the import needs no work" on_machine "$(commands docs/migration/steps.md '## 1. Import' | grep -v '^scp')"
     start_traffic
@@ -56,6 +57,7 @@ switch_to_lvsd() {
     sed 's/^/        /; s/lvsd1-.*/TOKEN/' "$work/leader"
     wait_for "the pair is healthy" in_machine lb1 lvsd status
     check_traffic "the switch"
+    check "no server of a script has ended" test "$(in_machine lb1 pidof haproxy || :)" = "$proxy"
     check "the cluster is joined" in_machine lb2 grep -c 'key = ' /etc/lvsd/lvsd.toml
 }
 
@@ -104,7 +106,7 @@ test_migrations() {
         check "$name: the packages can be installed" in_machine $name apt-get install haproxy keepalived /root/lvsd_1.0.0-1_amd64.deb
         printf '%s\n' 'listen web' 'bind :80' 'timeout connect 5s' 'timeout client 5s' 'timeout server 5s' 'server web1 192.0.2.220:80' |
             write_file $name /etc/haproxy/haproxy.cfg
-        check "$name: HAProxy starts" in_machine $name systemctl restart haproxy
+        check "$name: no unit runs HAProxy" in_machine $name systemctl disable --now haproxy
     done
     migrate_pair with_haproxy
 
@@ -113,7 +115,8 @@ test_migrations() {
         ip -n $name address add 192.0.2.205/32 dev lo
     done
     for name in lb1 lb2; do
-        check "$name: HAProxy and the keys are gone" in_machine $name sh -c 'systemctl disable --now haproxy && rm /etc/lvsd/authkeys'
+        # shellcheck disable=SC2016 # the machine expands this
+        check "$name: HAProxy and the keys are gone" in_machine $name sh -c 'systemctl stop keepalived; kill $(pidof haproxy); rm /etc/lvsd/authkeys'
     done
     migrate_pair with_services
     stop_machine lb1

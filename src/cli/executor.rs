@@ -28,7 +28,9 @@ pub(super) fn executor() -> anyhow::Result<ExitCode> {
         loop {
             tokio::select! {
                 accepted = listener.accept() => match accepted {
-                    Ok((stream, _)) => drop(runs.spawn(serve(stream, admit_program))),
+                    Ok((stream, _)) => {
+                        runs.spawn(serve(stream, admit_program));
+                    }
                     Err(_) => sleep(RETRY).await,
                 },
                 Some(_) = runs.join_next() => {}

@@ -6,6 +6,7 @@
 mod back;
 mod checks;
 mod monitors;
+mod process_tree;
 mod switch;
 mod sync_daemons;
 mod together;
@@ -60,7 +61,8 @@ pub(super) fn migrate(socket: &Path, file: &Path, options: &Options) -> anyhow::
     if together::is_needed(&config) {
         together::lead(socket, file, unit, &config)?;
     } else {
-        checks::check(&config, file)?;
+        together::check_order(&config, unit)?;
+        checks::check(&config, file, unit)?;
         switch::replace(&config, unit)?;
         println!(
             "lvsd has replaced {unit}; `lvsd status` shows its state, and `lvsd migrate --back {}` undoes this",

@@ -175,7 +175,7 @@ impl<'a> Candidacy<'a> {
             .leader
             .monitors
             .iter()
-            .any(|monitor| monitor.required && monitor.fails_on.contains(name))
+            .any(|monitor| monitor.is_stateful() && monitor.fails_on.contains(name))
         {
             Eligibility::AwaitsPromotion
         } else {

@@ -5,7 +5,8 @@
 //! effect as inside the sandbox.
 
 use std::env;
-use std::io;
+use std::io::{self, Write as _};
+use std::os::unix::net;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -28,6 +29,9 @@ pub const SOCKET_VARIABLE: &str = "LVSD_EXECUTOR";
 /// Above the kernel's usual limit of 2 MiB for arguments and environment, with room for the escapes of JSON.
 const MAX_LINE: u64 = 16 << 20;
 
+/// How long the load of a file waits for the executor, which may have to start first.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Says why a user must not run a program, if there is a reason. It may block.
 pub type Admission = fn(&Path, Option<&User>) -> Result<(), String>;
 
@@ -38,6 +42,9 @@ struct Request {
     environment: Vec<(String, String)>,
     user: Option<User>,
     timeout: Duration,
+    /// Asks only whether the executor would run the program.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -100,6 +107,26 @@ pub async fn activate() {
     }
 }
 
+/// Why the executor would not run a program that the daemon cannot see. `None` also if the executor does not answer. This function blocks.
+#[must_use]
+pub fn refusal(socket: &Path, path: &Path, user: &User) -> Option<String> {
+    let request = Request {
+        path: path.to_owned(),
+        arguments: Vec::new(),
+        environment: Vec::new(),
+        user: Some(user.clone()),
+        timeout: ADMISSION_TIMEOUT,
+        dry_run: true,
+    };
+    let mut stream = net::UnixStream::connect(socket).ok()?;
+    stream.set_read_timeout(Some(ADMISSION_TIMEOUT)).ok()?;
+    stream.write_all(&line_of(&request).ok()?).ok()?;
+    match serde_json::from_reader(io::BufReader::new(stream)).ok()? {
+        Answer { end: Ending::NotStarted { cause, .. }, .. } => Some(cause),
+        Answer { .. } => None,
+    }
+}
+
 /// Has the executor run a program, which gets no input.
 pub(super) async fn call(socket: &Path, program: Program<'_>, timeout: Duration) -> Run {
     let request = Request {
@@ -108,6 +135,7 @@ pub(super) async fn call(socket: &Path, program: Program<'_>, timeout: Duration)
         environment: program.environment.to_vec(),
         user: program.user.cloned(),
         timeout,
+        dry_run: false,
     };
     let exchange = async {
         let mut stream = UnixStream::connect(socket).await?;
@@ -143,7 +171,7 @@ pub async fn serve(mut stream: UnixStream, admit: Admission) -> io::Result<()> {
 }
 
 async fn execute(request: &Request, admit: Admission) -> Run {
-    let Request { path, arguments, environment, user, timeout } = request;
+    let Request { path, arguments, environment, user, timeout, dry_run } = request;
     let deadline = Instant::now().checked_add(*timeout).unwrap_or_else(Instant::now);
     let admission = {
         let path = path.clone();
@@ -153,14 +181,21 @@ async fn execute(request: &Request, admit: Admission) -> Run {
     if let Err(reason) = admission.await.unwrap_or_else(|error| Err(error.to_string())) {
         return Run { end: End::NotStarted(io::Error::other(reason)), output: Vec::new() };
     }
+    if *dry_run {
+        return Run { end: End::Status(0), output: Vec::new() };
+    }
     let program = Program { path, arguments, environment, input: &[], user: user.as_ref(), sandbox: false };
     run_here(program, deadline, *timeout).await
 }
 
 async fn send(stream: &mut UnixStream, message: &impl Serialize) -> io::Result<()> {
+    stream.write_all(&line_of(message)?).await
+}
+
+fn line_of(message: &impl Serialize) -> io::Result<Vec<u8>> {
     let mut line = serde_json::to_vec(message)?;
     line.push(b'\n');
-    stream.write_all(&line).await
+    Ok(line)
 }
 
 async fn receive<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {

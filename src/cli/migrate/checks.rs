@@ -10,12 +10,16 @@ use lvsd::support::format::error_text;
 
 use super::monitors::{self, Failure};
 use super::switch::LVSD;
-use crate::cli::systemd::is_running;
+use super::virtual_mac;
+use crate::cli::systemd::{is_running, property};
 
 /// Fails if clients would lose a VIP, and prints what else they would notice. `file` has the text of `config`.
-pub(super) fn check(config: &Config, file: &Path) -> anyhow::Result<()> {
+pub(super) fn check(config: &Config, file: &Path, unit: &str) -> anyhow::Result<()> {
     if is_running(LVSD) {
         bail!("lvsd runs already; stop it first with `systemctl stop lvsd`");
+    }
+    if property(unit, "LoadState") == "not-found" {
+        bail!("there is no unit {unit}; name the systemd unit of the other program");
     }
     // With a missing interface, lvsd would start successfully but could not add the VIP.
     let kernel = Addresses::open()?.read()?;
@@ -25,6 +29,7 @@ pub(super) fn check(config: &Config, file: &Path) -> anyhow::Result<()> {
     if config.cluster.is_none() {
         return Ok(());
     }
+    config.vips.iter().try_for_each(|vip| virtual_mac::check(&kernel, vip))?;
     if let Err(error) = lease_filter::check_support() {
         eprintln!(
             "This kernel cannot enforce leases, so the VIPs of this machine will be missing for a few seconds: {}",

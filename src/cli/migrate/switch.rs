@@ -10,10 +10,11 @@ use lvsd::cluster::sync;
 use lvsd::config::Config;
 use lvsd::kernel::lease_filter;
 
+use super::process_tree;
 use super::sync_daemons::StoppedDaemons;
 use super::virtual_mac::MovedAddresses;
 use crate::cli::run;
-use crate::cli::systemd::{is_running, systemctl};
+use crate::cli::systemd::{is_running, property, systemctl};
 
 pub(super) const LVSD: &str = "lvsd";
 
@@ -35,9 +36,13 @@ pub(super) fn replace(config: &Config, unit: &str) -> anyhow::Result<()> {
     }
     stopped.start_again();
     moved.remove();
-    systemctl(&["enable", unit])?;
-    systemctl(&["restart", unit])?;
+    restart(unit)?;
     Err(error.context(format!("{unit} runs again")))
+}
+
+pub(super) fn restart(unit: &str) -> anyhow::Result<()> {
+    systemctl(&["enable", unit])?;
+    systemctl(&["restart", unit])
 }
 
 /// Takes the steps of a migration that a failure has to undo.
@@ -58,7 +63,7 @@ fn switch(
     start_lvsd()
 }
 
-/// Kills all processes of a unit, and disables it.
+/// Kills the program of a unit, and disables the unit.
 fn disable_and_kill(unit: &str) -> anyhow::Result<()> {
     systemctl(&["disable", unit])?;
     let suffix = if unit.contains('.') { "" } else { ".service" };
@@ -66,7 +71,7 @@ fn disable_and_kill(unit: &str) -> anyhow::Result<()> {
     // systemd applies drop-ins in lexical order, and the last setting wins.
     let no_restart = drop_ins.join("zz-lvsd-migrate.conf");
     fs::create_dir_all(&drop_ins)
-        .and_then(|()| fs::write(&no_restart, "[Service]\nRestart=no\n"))
+        .and_then(|()| fs::write(&no_restart, "[Service]\nRestart=no\nKillMode=process\n"))
         .with_context(|| format!("write {}", no_restart.display()))?;
 
     // The drop-in is removed even if the kill fails.
@@ -77,10 +82,17 @@ fn disable_and_kill(unit: &str) -> anyhow::Result<()> {
 }
 
 fn kill(unit: &str) -> anyhow::Result<()> {
-    // Send SIGSTOP first, so that no child process can react to the death of its parent.
-    for signal in ["SIGSTOP", "SIGKILL"] {
-        if is_running(unit) {
-            systemctl(&["kill", "--signal", signal, unit])?;
+    // The other processes in keepalived's unit are servers that its scripts have started. Those of Heartbeat's unit include ldirectord.
+    let main =
+        property(unit, "MainPID").parse().ok().filter(|main| process_tree::name(*main) == "keepalived");
+    if let Some(main) = main {
+        process_tree::kill(main);
+    } else {
+        // Send SIGSTOP first, so that no child process can react to the death of its parent.
+        for signal in ["SIGSTOP", "SIGKILL"] {
+            if is_running(unit) {
+                systemctl(&["kill", "--signal", signal, unit])?;
+            }
         }
     }
     let deadline = Instant::now() + EXIT_TIMEOUT;

@@ -9,20 +9,22 @@
 //! 4. It starts lvsd: first the witnesses, then the directors without a VIP, then the owners at the same time. The other program would take
 //!    the VIP of an owner that has fallen silent.
 //!
-//! The daemons start as a cluster from copied files, in which all nodes vote at once. The leader then converts it into a joined cluster.
+//! If step 3 or 4 fails anywhere, all machines undo both. The daemons start as a cluster from copied files, in which all nodes vote at once. The leader then converts it into a joined cluster.
 
 mod leader;
 mod links;
 mod message;
 mod participant;
 
-use std::net::SocketAddr;
+use std::io::ErrorKind;
+use std::net::{self, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
-use lvsd::cluster::peers::{CallError, Identity, JoinStream};
+use anyhow::{Context as _, anyhow, ensure};
+use lvsd::cluster::peers::{CallError, Identity, JoinStream, PINS_FILE};
 use lvsd::config::{Config, Role};
+use lvsd::kernel::address::Addresses;
 use lvsd::membership::token::Token;
 use lvsd::support::threads;
 use tokio::net::TcpStream;
@@ -32,8 +34,10 @@ pub(super) use leader::lead;
 use message::{Answer, Channel, Hello, Order, WAIT};
 use participant::Participant;
 
+use super::checks::has_vip;
 use crate::cli::member::Machine;
 use crate::cli::member::invitation::{read_token, resolve};
+use crate::cli::member::state::StateDirectory;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -43,6 +47,37 @@ pub(super) fn is_needed(config: &Config) -> bool {
         let has_node_keys = cluster.nodes.iter().any(|node| node.key.is_some());
         cluster.nodes.len() > 1 && !has_node_keys && matches!(cluster.keys.try_exists(), Ok(false))
     })
+}
+
+/// Refuses to continue an interrupted migration on the owner of a VIP while another director is up without lvsd.
+pub(super) fn check_order(config: &Config, unit: &str) -> anyhow::Result<()> {
+    let Some(cluster) =
+        config.cluster.as_ref().filter(|cluster| cluster.nodes.iter().all(|node| node.key.is_none()))
+    else {
+        return Ok(());
+    };
+    let (state, _) = StateDirectory::open(Role::Director)?;
+    // Otherwise, only a daemon writes the pins of such a cluster.
+    let is_interrupted = state.path.join(PINS_FILE).exists() && !state.has_cluster();
+    let kernel = Addresses::open()?.read()?;
+    if !is_interrupted || !config.vips.iter().any(|vip| has_vip(&kernel, vip)) {
+        return Ok(());
+    }
+
+    let own_addresses = kernel.own_addresses();
+    for node in cluster.nodes.iter().filter(|node| node.role == Role::Director) {
+        let Some(link) = node.links.first().filter(|link| !own_addresses.contains(link)) else { continue };
+        let connection =
+            net::TcpStream::connect_timeout(&SocketAddr::new(*link, cluster.port), CONNECT_TIMEOUT);
+        ensure!(
+            !connection.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused),
+            "a migration was interrupted, and {unit} on {0} would take the VIP of this machine; run this command on {0} first, or delete {1} \
+             here to begin again",
+            node.name,
+            cluster.keys.display()
+        );
+    }
+    Ok(())
 }
 
 /// Takes part in the migration that another director leads. A witness has no `unit`.
@@ -64,7 +99,7 @@ pub(super) fn follow(
         let mut channel = connect(leader, &identity, &token).await?;
         channel.send(&hello).await?;
         channel
-            .receive::<Answer>(WAIT)
+            .receive::<Answer<()>>(WAIT)
             .await?
             .map_err(|why| anyhow!("{} refuses this machine: {why}", leader.ip()))?;
         let text = channel.receive_file().await?;
@@ -72,8 +107,8 @@ pub(super) fn follow(
     })?;
 
     let prepared = Participant::prepare(machine, socket, unit, text);
-    runtime.block_on(channel.answer(prepared.as_ref().map(|_| false)))?;
-    let participant = prepared?;
+    runtime.block_on(channel.answer(prepared.as_ref().map(drop)))?;
+    let mut participant = prepared?;
     println!("This machine is ready, and waits for the others.");
     loop {
         let order = runtime
@@ -87,7 +122,7 @@ pub(super) fn follow(
             }
             Order::Finish(Err(why)) => return Err(anyhow!(why)),
         };
-        runtime.block_on(channel.answer(result.as_ref().copied()))?;
+        runtime.block_on(channel.answer(result.as_ref()))?;
     }
 }
 

@@ -6,8 +6,9 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use anyhow::bail;
 use ipnet::IpNet;
-use lvsd::config::Config;
+use lvsd::config::{Config, Vip};
 use lvsd::kernel::address::Addresses;
 use lvsd::kernel::{InterfaceAddress, KernelState, Link};
 
@@ -16,6 +17,25 @@ const CREATION_TIME: Duration = Duration::from_secs(2);
 /// keepalived becomes master after three `advert_int`, by default within 4 s.
 const ELECTION_TIME: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Refuses an address on another macvlan, or on an ipvlan, which has the MAC address of its parent.
+pub(super) fn check(kernel: &KernelState, vip: &Vip) -> anyhow::Result<()> {
+    let Some(parent) = kernel.links.get(&vip.interface) else { return Ok(()) };
+    let is_child = |link: &Link| {
+        link.macvlan_parent == Some(parent.index) || (link.mac.is_some() && link.mac == parent.mac)
+    };
+    let mut copies = vip.addresses.iter().flat_map(|net| real_copies(kernel, *net));
+    let Some(copy) = copies.find(|copy| {
+        copy.interface != vip.interface && kernel.links.get(&copy.interface).is_some_and(is_child)
+    }) else {
+        return Ok(());
+    };
+    bail!(
+        "{copy} would stay there, and answer beside the next owner of the VIP; make the other program use {} itself, or name that \
+         interface in the [[vip]]",
+        vip.interface
+    )
+}
 
 /// The addresses that a migration has added to the interfaces of their VIPs.
 #[derive(Default)]

@@ -79,13 +79,17 @@ impl Runnable {
         user: &User,
         help: &'static str,
     ) -> Result<Self, Fault> {
-        let has_executor = executor::socket().is_some();
-        // The daemon cannot see such a file. The executor applies the same rules before each run.
-        if has_executor && HIDDEN_BY_UNIT.iter().any(|hidden| path.starts_with(hidden)) {
+        // The daemon cannot see such a file.
+        if let Some(socket) = executor::socket()
+            && HIDDEN_BY_UNIT.iter().any(|hidden| path.starts_with(hidden))
+        {
+            if let Some(what) = executor::refusal(socket, &path, user) {
+                return Err(Fault::new(what, "`lvsd check` on that machine names the remedy"));
+            }
             return Ok(Self { path, user: Some(user.clone()), warning: None, defect: None });
         }
         let mut runnable = Self::validate(path, text, Some(user), help)?;
-        if !has_executor && is_in_sandbox() {
+        if executor::socket().is_none() && is_in_sandbox() {
             let what =
                 format!("{} stays in the sandbox, because the unit of lvsd names no executor", quoted(text));
             runnable.warning = Some(Fault::new(what, "install the systemd units of this version"));
@@ -206,6 +210,14 @@ pub fn admit_program(path: &Path, user: Option<&User>) -> Result<(), String> {
     let path = absolute(PathBuf::from(&*text));
     let access = executable(&path, &text, "").map_err(|fault| fault.what)?;
     check_access(&quoted(&text), &access, user).map_err(|fault| fault.what)
+}
+
+/// Says who else can replace the script of an interpreter. lvsd itself checks only the interpreter.
+#[must_use]
+pub fn replacement_risk(script: &Path) -> Option<String> {
+    let access = Access::follow(script).ok()?;
+    let Fault { what, help } = replacement_fault(&quoted(&script.to_string_lossy()), &access)?;
+    Some(format!("{what}; {help}"))
 }
 
 /// Checks that only root can change the files in the value of a loader variable.

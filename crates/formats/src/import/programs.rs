@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use config::check_program;
+use config::{check_program, replacement_risk};
 use itertools::Itertools;
 
 use super::directive::{Directive, Remark};
@@ -151,6 +151,23 @@ fn read_script(path: &str, is_interpreted: bool) -> Option<Script> {
     Some(Script { text, findings })
 }
 
+#[derive(Clone, strum::Display)]
+enum Place {
+    #[strum(to_string = "this command")]
+    Command,
+    #[strum(to_string = "line {line} of {path}")]
+    Script { path: String, line: usize },
+}
+
+impl Place {
+    fn path(&self) -> Option<&str> {
+        match self {
+            Self::Command => None,
+            Self::Script { path, .. } => Some(path),
+        }
+    }
+}
+
 /// Caches what is known about each program. Thousands of realservers can use the same program.
 #[derive(Default)]
 pub(super) struct Programs {
@@ -169,8 +186,9 @@ type PathAndUser = (String, Option<String>);
 
 impl Programs {
     /// The findings in a command line and in the scripts that it names; the latter with their places.
-    fn findings(&self, command: &Command<'_>) -> Vec<(Finding, Option<String>)> {
-        let mut all: Vec<_> = command.findings().into_keys().map(|finding| (finding, None)).collect();
+    fn findings(&self, command: &Command<'_>) -> Vec<(Finding, Place)> {
+        let mut all: Vec<_> =
+            command.findings().into_keys().map(|finding| (finding, Place::Command)).collect();
         let mut scripts = self.scripts.borrow_mut();
         for path in command.paths() {
             let read = || read_script(path, command.script().is_some_and(|script| script == path));
@@ -179,7 +197,9 @@ impl Programs {
                 .or_insert_with(read)
                 .iter()
                 .flat_map(|script| &script.findings);
-            all.extend(found.map(|(finding, line)| (*finding, Some(format!("line {line} of {path}")))));
+            all.extend(
+                found.map(|(finding, line)| (*finding, Place::Script { path: path.to_owned(), line: *line })),
+            );
         }
         all
     }
@@ -221,9 +241,7 @@ impl Programs {
         self.note_findings(directive, command, &risk, is_left);
         let Some((path, text)) = deciding else { return };
 
-        let place = |line| {
-            path.as_ref().map_or_else(|| "this command".to_owned(), |path| format!("line {line} of {path}"))
-        };
+        let place = |line| path.clone().map_or(Place::Command, |path| Place::Script { path, line });
         let Flow { stops, long_sleep } = shell_flow::follow(&text, timeout);
         for stop in stops {
             let what = format!("{} stops {}", place(stop.line), stop.program);
@@ -249,14 +267,14 @@ impl Programs {
     fn deciding_script(&self, command: &Command<'_>) -> Option<(Option<String>, String)> {
         let findings = self.findings(command);
         let stops = findings.iter().filter(|(finding, _)| matches!(finding, Finding::Stops(_)));
-        let mut places = stops.map(|(_, place)| place.as_deref());
+        let mut paths = stops.map(|(_, place)| place.path());
         if let Some(commands) = command.shell_commands() {
-            return places.all(|place| place.is_none()).then(|| (None, commands.to_owned()));
+            return paths.all(|path| path.is_none()).then(|| (None, commands.to_owned()));
         }
         let path = command.script().map_or_else(|| command.program(), String::as_str);
         let scripts = self.scripts.borrow();
         let script = scripts.get(path)?.as_ref().filter(|script| review::is_shell(&script.text))?;
-        let has_all_stops = places.all(|place| place.is_some_and(|place| place.ends_with(path)));
+        let has_all_stops = paths.all(|other| other == Some(path));
         has_all_stops.then(|| (Some(path.to_owned()), script.text.clone()))
     }
 
@@ -275,6 +293,10 @@ impl Programs {
             self.has_sandboxed_script.update(|has| has || has_script);
         } else {
             self.has_unsandboxed_command.set(true);
+            let script = command.script().map(Path::new).filter(|script| script.is_absolute());
+            if let Some(what) = script.and_then(replacement_risk) {
+                directive.note(format!("it runs with all rights of its user, but {what}"));
+            }
         }
 
         for (finding, place) in findings {
@@ -291,8 +313,9 @@ impl Programs {
             if is_harmless || !is_wanted(finding) {
                 continue;
             }
-            let note = format!("{} {}{risk}", place.as_deref().unwrap_or("this command"), finding.advice());
-            let is_new = if place.is_some() { self.noted.borrow_mut().insert(note.clone()) } else { true };
+            let note = format!("{place} {}{risk}", finding.advice());
+            let is_new =
+                if place.path().is_some() { self.noted.borrow_mut().insert(note.clone()) } else { true };
             if is_new {
                 directive.note(note);
             }

@@ -56,7 +56,7 @@ fn result(vip: &Vip, monitor: &VipMonitor, node: &str) -> (Level, String) {
         (Level::Bad, "fails")
     } else if monitor.owner_only {
         (Level::Warn, "has failed")
-    } else if monitor.required {
+    } else if monitor.is_stateful() {
         (Level::Note, "fails")
     } else {
         (Level::Warn, "fails")

@@ -31,8 +31,8 @@ impl ProblemList<'_> {
             // Where the program fails everywhere, the operator can begin on this machine.
             let node = if monitor.fails(&status.node) && !monitor.owner_only { &status.node } else { owner };
             (Health::Critical, failure(), monitor.command(status, vip, node))
-        } else if monitor.required {
-            // A required monitor fails on all replicas of a database that works.
+        } else if monitor.is_stateful() {
+            // Such a monitor fails on all replicas of a database that works.
             return;
         } else if let Some(node) = monitor.fails_on.iter().find(is_online) {
             if monitor.owner_only {

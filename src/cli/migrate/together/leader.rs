@@ -16,7 +16,7 @@ use lvsd::kernel::random;
 use lvsd::support::threads;
 use tokio::runtime::Runtime;
 
-use super::message::{Answer, Order, Step};
+use super::message::{Answer, Order, Report, Step};
 use super::participant::Participant;
 use crate::cli::client::converse;
 use crate::cli::member::Machine;
@@ -78,34 +78,22 @@ impl Migration<'_> {
         unit: &str,
         node_keys: BTreeMap<String, [u8; 32]>,
     ) -> anyhow::Result<String> {
-        let unchanged = |error| {
+        let all: Vec<String> = node_keys.keys().cloned().collect();
+        let begin_again = |error| {
             anyhow!(
-                "{error:#}\n{unit} still runs on all directors. Correct this, and begin again on the first one."
+                "{error:#}\n{unit} runs on all directors. Correct this, and begin again on the first one."
             )
         };
-        let all: Vec<String> = node_keys.keys().cloned().collect();
-        self.take(&Step::TestLinks, &all).map_err(unchanged)?;
-
-        let install = Step::Install { heartbeat_keys: KeyRing::generate(random()?).to_text(), node_keys };
-        let others: Vec<String> = self.guests.iter().map(|guest| guest.name.clone()).collect();
-        let mut owners = self.take(&install, &others).map_err(unchanged)?;
-        let me = vec![self.name.clone()];
-        owners.extend(self.take(&install, &me).map_err(unchanged)?);
-
-        let is_witness =
-            |name: &String| self.me.cluster.node(name).is_some_and(|node| node.role == Role::Witness);
-        let (witnesses, directors): (Vec<_>, Vec<_>) = all.into_iter().partition(is_witness);
-        let (owners, backups): (Vec<_>, Vec<_>) =
-            directors.into_iter().partition(|name| owners.contains(name));
-        let quoted = shell_word(unit);
-        for names in [witnesses, backups, owners].iter().filter(|names| !names.is_empty()) {
-            self.take(&Step::Switch, names).map_err(|error| {
-                anyhow!(
-                    "{error:#}\nAll machines have the file and the keys now. Correct this, and run `lvsd migrate {quoted}` on each director \
-                     that still runs {unit}, on the owner of the VIPs last. Then run `lvsd cluster convert`."
-                )
-            })?;
-            println!("lvsd runs on {}.", names.join(" and "));
+        self.take(&Step::TestLinks, &all).map_err(begin_again)?;
+        if let Err(error) = self.switch(&all, node_keys) {
+            return Err(match self.take(&Step::Undo, &all) {
+                Ok(_) => begin_again(error),
+                Err(failure) => anyhow!(
+                    "{error:#}\nNot all machines have returned to {unit}, so a VIP can have two owners:\n{failure:#}\n\
+                     Run `lvsd migrate --back {}` on those directors.",
+                    shell_word(unit)
+                ),
+            });
         }
 
         convert(socket, &self.me.cluster).map_err(|error| {
@@ -113,8 +101,27 @@ impl Migration<'_> {
         })?;
         Ok(format!(
             "lvsd has replaced {unit} on all directors. `lvsd status` shows the cluster, and `lvsd apply` changes its file.\n\
-             To undo this, run `lvsd migrate --back {quoted}` on each director, on the owner of the VIPs first."
+             To undo this, run `lvsd migrate --back {}` on each director, on the owner of the VIPs first.",
+            shell_word(unit)
         ))
+    }
+
+    fn switch(&mut self, all: &[String], node_keys: BTreeMap<String, [u8; 32]>) -> anyhow::Result<()> {
+        let install = Step::Install { heartbeat_keys: KeyRing::generate(random()?).to_text(), node_keys };
+        let (me, others): (Vec<_>, Vec<_>) = all.iter().cloned().partition(|name| *name == self.name);
+        let mut owners = self.take(&install, &others)?;
+        owners.extend(self.take(&install, &me)?);
+
+        let is_witness =
+            |name: &String| self.me.cluster.node(name).is_some_and(|node| node.role == Role::Witness);
+        let (witnesses, directors): (Vec<_>, Vec<_>) = all.iter().cloned().partition(is_witness);
+        let (owners, backups): (Vec<_>, Vec<_>) =
+            directors.into_iter().partition(|name| owners.contains(name));
+        for names in [witnesses, backups, owners].iter().filter(|names| !names.is_empty()) {
+            self.take(&Step::Switch, names)?;
+            println!("lvsd runs on {}.", names.join(" and "));
+        }
+        Ok(())
     }
 
     /// Has these machines take a step at the same time. Returns those that have a VIP.
@@ -122,9 +129,8 @@ impl Migration<'_> {
         let order = Order::Step(step.clone());
         let mut guests: Vec<_> = self.guests.iter_mut().filter(|guest| names.contains(&guest.name)).collect();
         for guest in &mut guests {
-            self.runtime
-                .block_on(guest.channel.send(&order))
-                .with_context(|| format!("{} has left", guest.name))?;
+            // The missing answer shows that a guest has left. The others still get the order, which can be `Undo`.
+            let _ = self.runtime.block_on(guest.channel.send(&order));
         }
 
         let mut results = Vec::new();
@@ -132,7 +138,7 @@ impl Migration<'_> {
             results.push((self.name.clone(), self.me.take(step)));
         }
         for guest in guests {
-            let answer = self.runtime.block_on(guest.channel.receive::<Answer>(STEP_TIMEOUT));
+            let answer = self.runtime.block_on(guest.channel.receive::<Answer<Report>>(STEP_TIMEOUT));
             let answer = answer.context("the command there has ended or hangs");
             results.push((guest.name.clone(), answer.and_then(|answer| answer.map_err(reception::reported))));
         }
@@ -141,8 +147,8 @@ impl Migration<'_> {
         let mut errors = Vec::new();
         for (name, result) in results {
             match result {
-                Ok(true) => owners.push(name),
-                Ok(false) => {}
+                Ok(Report { has_vip: true }) => owners.push(name),
+                Ok(Report { has_vip: false }) => {}
                 Err(error) => errors.push(format!("{name}: {error:#}")),
             }
         }

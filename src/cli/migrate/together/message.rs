@@ -25,8 +25,14 @@ pub(super) struct Hello {
     pub(super) is_witness: bool,
 }
 
-/// Whether the machine has a VIP, or why it cannot continue.
-pub(super) type Answer = Result<bool, String>;
+/// A refusal or a failure has its reason.
+pub(super) type Answer<T> = Result<T, String>;
+
+/// What a machine reports after a step.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) has_vip: bool,
+}
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Order {
@@ -38,8 +44,13 @@ pub(super) enum Order {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Step {
     TestLinks,
-    Install { heartbeat_keys: String, node_keys: BTreeMap<String, [u8; 32]> },
+    Install {
+        heartbeat_keys: String,
+        node_keys: BTreeMap<String, [u8; 32]>,
+    },
     Switch,
+    /// Returns to the other program, and removes the keys of the heartbeats, so that the migration can begin again.
+    Undo,
 }
 
 pub(super) struct Channel(JoinStream);
@@ -53,8 +64,11 @@ impl Channel {
         Ok(self.0.send(&serde_json::to_vec(message)?).await?)
     }
 
-    pub(super) async fn answer(&mut self, result: Result<bool, &anyhow::Error>) -> anyhow::Result<()> {
-        let answer: Answer = result.map_err(|error| format!("{error:#}"));
+    pub(super) async fn answer<T: Serialize + Sync>(
+        &mut self,
+        result: Result<T, &anyhow::Error>,
+    ) -> anyhow::Result<()> {
+        let answer: Answer<T> = result.map_err(|error| format!("{error:#}"));
         self.send(&answer).await
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
@@ -14,7 +15,7 @@ use lvsd::support::files::write_privately;
 use lvsd::support::paths::with_suffix;
 
 use super::links;
-use super::message::Step;
+use super::message::{Report, Step};
 use crate::cli::client::block_on;
 use crate::cli::member::start::{Start, WITNESS_UNIT};
 use crate::cli::member::state::{Backups, StateDirectory};
@@ -31,6 +32,7 @@ pub(super) struct Participant<'a> {
     text: Vec<u8>,
     config: Config,
     pub(super) cluster: Cluster,
+    has_switched: bool,
 }
 
 impl<'a> Participant<'a> {
@@ -42,7 +44,7 @@ impl<'a> Participant<'a> {
         text: Vec<u8>,
     ) -> anyhow::Result<Self> {
         let (config, cluster) = machine.parse(&text)?;
-        let participant = Self { machine, socket, unit, text, config, cluster };
+        let participant = Self { machine, socket, unit, text, config, cluster, has_switched: false };
         participant.check()?;
         Ok(participant)
     }
@@ -65,9 +67,7 @@ impl<'a> Participant<'a> {
         machine.states().try_for_each(|state| state.lock().map(drop))?;
         files::test(&files::target(&machine.file), text.len())?;
         files::test(&cluster.keys, 1)?;
-        if self.unit.is_none() {
-            return Ok(());
-        }
+        let Some(unit) = self.unit else { return Ok(()) };
 
         if let Some(TieBreak::Gateway(gateway)) = cluster.tie_break {
             block_on(tie_break_host::check(TieBreakHost::Gateway(gateway), config, &machine.name))?;
@@ -75,25 +75,50 @@ impl<'a> Participant<'a> {
         // Relative paths in the draft must lead to the same files as later.
         let draft = with_suffix(&machine.file, ".trial");
         write_privately(&draft, text).with_context(|| format!("cannot write {}", draft.display()))?;
-        let result = checks::check(config, &draft);
+        let result = checks::check(config, &draft, unit);
         let _ = fs::remove_file(&draft);
         result
     }
 
-    /// Takes a step, and returns whether this machine then has a VIP.
-    pub(super) fn take(&self, step: &Step) -> anyhow::Result<bool> {
-        match (step, self.unit) {
-            (Step::TestLinks, _) => block_on(links::test(&self.cluster, self.me()?))?,
-            (Step::Install { heartbeat_keys, node_keys }, _) => {
+    pub(super) fn take(&mut self, step: &Step) -> anyhow::Result<Report> {
+        match step {
+            Step::TestLinks => block_on(links::test(&self.cluster, self.me()?))?,
+            Step::Install { heartbeat_keys, node_keys } => {
                 let mut backups = Backups::default();
                 self.install(heartbeat_keys, node_keys, &mut backups)
                     .map_err(|error| backups.mention_in(error))?;
             }
-            (Step::Switch, Some(unit)) => switch::replace(&self.config, unit)?,
-            (Step::Switch, None) => systemctl(&["enable", "--now", WITNESS_UNIT])?,
+            Step::Switch => self.switch()?,
+            Step::Undo => self.undo()?,
         }
         let kernel = Addresses::open()?.read()?;
-        Ok(self.config.vips.iter().any(|vip| has_vip(&kernel, vip)))
+        Ok(Report { has_vip: self.config.vips.iter().any(|vip| has_vip(&kernel, vip)) })
+    }
+
+    fn switch(&mut self) -> anyhow::Result<()> {
+        let Some(unit) = self.unit else {
+            // A witness that fails to start stays enabled.
+            self.has_switched = true;
+            return systemctl(&["enable", "--now", WITNESS_UNIT]);
+        };
+        switch::replace(&self.config, unit)?;
+        self.has_switched = true;
+        Ok(())
+    }
+
+    fn undo(&self) -> anyhow::Result<()> {
+        match self.unit {
+            _ if !self.has_switched => {}
+            Some(unit) => {
+                switch::stop_lvsd()?;
+                switch::restart(unit)?;
+            }
+            None => systemctl(&["disable", "--now", WITNESS_UNIT])?,
+        }
+        match fs::remove_file(&self.cluster.keys) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            result => result.with_context(|| format!("cannot remove {}", self.cluster.keys.display())),
+        }
     }
 
     fn install(

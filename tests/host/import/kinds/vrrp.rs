@@ -80,6 +80,10 @@ fn a_script_that_cannot_work_as_before_is_noted_once() {
         .notes(&["info: a:9: ...line 2 of ...now moves the VIP"]);
     tracked("pidof nginx || exit 1\nsleep 3", "root")
         .notes(&["line 3 of ...beyond the timeout of 1s...has no owner"]);
+    let shared = tempfile::NamedTempFile::new().unwrap();
+    fs::set_permissions(&shared, Permissions::from_mode(0o666)).unwrap();
+    pair(&format!("notify_master \"/bin/sh {}\"", shared.path().display()), "")
+        .notes(&["other users can replace"]);
     tracked("pidof keepalived", "root").notes(&["looks for keepalived...has no owner"]);
     tracked("systemctl start keepalived", "root").lacks("required").notes(&["starts keepalived"]);
     pair("track_script { s }", "vrrp_script s { script \"/bin/true keepalived\" }").notes(&["fail for ever"]);

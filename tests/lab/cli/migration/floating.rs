@@ -61,13 +61,14 @@ impl Site {
         });
     }
 
-    /// Imports both files on the first director, where the result must need no work.
-    fn import(&self, options: &str) -> String {
+    /// Imports both files on the first director, with this exit status.
+    fn import(&self, options: &str, status: i32) -> String {
         let other = self.cluster.nodes[1].directory().join("keepalived.conf");
         let nodes = "--node litsha21=192.168.71.21 --node litsha22=192.168.71.22";
         let line = format!("lvsd import keepalived keepalived.conf {} {nodes}{options}", other.display());
-        let output = self.machines[0].expect_exit(0, &line);
-        let text: String = output.split_inclusive('\n').filter(|line| !line.starts_with("info: ")).collect();
+        let output = self.machines[0].expect_exit(status, &line);
+        let text: String =
+            output.split_inclusive('\n').filter(|line| !line.contains("keepalived.conf:")).collect();
         self.cluster.directors[0].write(&text);
         text
     }
@@ -131,7 +132,7 @@ impl Site {
 #[test]
 fn a_pair_switches_with_one_command_on_each_machine() {
     let mut site = Site::start("");
-    let text = site.import("");
+    let text = site.import("", 0);
     assert!(text.contains("tie_break = { gateway = \"192.168.71.1\" }"), "{text}");
     let load = site.cluster.probe();
     let watcher = site.cluster.watch_arp();
@@ -151,15 +152,42 @@ fn a_pair_switches_with_one_command_on_each_machine() {
     watcher.assert_one_owner();
     load.stop().assert_no_failures();
 
+    site.cluster.nodes[1].run(["ip", "link", "add", "broken", "type", "bridge"]);
+    until("the owner reports that its backup cannot take over", || {
+        site.cluster.status(0).problems.iter().any(|problem| problem.what.contains("exec test"))
+    });
+    site.cluster.nodes[1].run(["ip", "link", "delete", "broken"]);
+    site.until_healthy();
+
     site.cluster.stop(0, Signal::SIGKILL);
     site.cluster.cut_off(0);
     site.until_served_by(1);
 }
 
 #[test]
+fn all_machines_return_if_lvsd_does_not_start_on_the_owner() {
+    let mut site = Site::start("");
+    site.import("", 0);
+    let (leader, commands) = site.lead();
+    site.machines[0].fail_next_start();
+    site.follow(leader, &commands, 1);
+    for (machine, node) in site.machines.iter().zip(&site.cluster.nodes).take(2) {
+        assert!(machine.output().contains("keepalived runs on all directors"), "{}", machine.output());
+        assert!(node.directory().join("restarted").exists());
+        assert!(!node.directory().join("authkeys").exists());
+    }
+
+    // An interruption would have left the keys.
+    site.cluster.stop(1, Signal::SIGTERM);
+    write_keys(&site.cluster.nodes[0]);
+    let refusal = site.machines[0].expect_exit(1, "lvsd migrate keepalived");
+    assert!(refusal.contains("run this command on litsha22 first"), "{refusal}");
+}
+
+#[test]
 fn three_machines_switch_together_from_virtual_mac_addresses_and_go_back() {
     let mut site = Site::start("use_vmac");
-    site.import(WITNESS);
+    site.import(WITNESS, 2);
     let load = Load::patient_probes(&site.cluster.client, &format!("{VIP}:80"));
     let (leader, commands) = site.lead();
     site.follow(leader, &commands, 0);
@@ -176,6 +204,7 @@ fn three_machines_switch_together_from_virtual_mac_addresses_and_go_back() {
 
     site.cluster.run(0, ["vip", "unmanage", "web"]);
     site.cluster.stop(0, Signal::SIGTERM);
+    site.keepalived[0].wait();
     let node = &site.cluster.nodes[0];
     let mut back = site.machines[0].spawn("lvsd migrate --back keepalived");
     until("the command has begun", || node.has_address("lo", VIP));
@@ -187,7 +216,7 @@ fn three_machines_switch_together_from_virtual_mac_addresses_and_go_back() {
 #[test]
 fn the_owner_of_a_pair_keeps_its_address_when_it_is_migrated_later() {
     let mut site = Site::start("");
-    let text = site.import("");
+    let text = site.import("", 0);
     let load = site.cluster.probe();
     let watcher = site.cluster.watch_arp();
     site.migrate_alone(1, &text);
@@ -209,7 +238,7 @@ fn the_owner_of_a_pair_keeps_its_address_when_it_is_migrated_later() {
 #[test]
 fn a_migrated_backup_hears_a_master_with_its_own_virtual_mac_address() {
     let mut site = Site::start("use_vmac");
-    let text = site.import("");
+    let text = site.import("", 2);
     site.migrate_alone(1, &text);
     until("the backup has found the VIP in use", || site.cluster.has_event(1, "vip_moved", "to no node"));
     throughout(Duration::from_secs(8), "the backup leaves the VIP alone", || !site.cluster.has_vip(1));

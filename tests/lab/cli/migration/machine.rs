@@ -16,6 +16,7 @@ case "$*" in
 'kill --signal SIGSTOP keepalived') kill -s STOP -- "-$(cat group)" ;;
 'kill --signal SIGKILL keepalived') kill -s KILL -- "-$(cat group)"; rm group ;;
 'enable --now lvsd' | 'enable --now lvsd-witness.service') [ ! -e fails ]; : >started ;;
+'restart keepalived') : >restarted ;;
 'start lvsd-trial.service') sh -ec "$(sed -n 's/^ExecStart=//p' /run/systemd/system/$2)" >/run/lvsd-trial.json ;;
 'disable --now lvsd') if [ -e fails ]; then rm fails; exit 1; fi ;;
 esac

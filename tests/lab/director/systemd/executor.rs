@@ -26,6 +26,9 @@ const HOOKS: [(&str, &str); 4] = [
 
 fn script((name, text): (&str, &str)) -> String {
     let path = format!("/root/{name}");
+    if Path::new(&path).exists() {
+        return path;
+    }
     fs::write(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
     fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
     path
@@ -75,6 +78,9 @@ pub(super) fn scripts_run_as_under_keepalived() {
     until("the scripts have started their servers", || servers().iter().all(Option::is_some));
     let started = servers();
     only_root_reaches_the_executor();
+    fs::write(FILE_PATH, file().replace("/root/on_stop", "/root/missing")).unwrap();
+    assert!(run("lvsd reload").unwrap_err().contains("/root/missing"));
+    fs::write(FILE_PATH, file()).unwrap();
 
     let _ = fs::remove_file("/root/calls");
     run("systemctl restart lvsd").unwrap();
@@ -89,9 +95,11 @@ pub(super) fn scripts_run_as_under_keepalived() {
     fs::set_permissions("/root/home-file", Permissions::from_mode(0o755)).unwrap();
     until("the end of the fault runs on_release", || process("lab-hanging").is_some());
     fs::remove_file("/root/hang").unwrap();
-    kill(main_pid().unwrap(), Signal::SIGKILL).unwrap();
+    let killed = main_pid().unwrap();
+    kill(killed, Signal::SIGKILL).unwrap();
     until("the program has ended with the daemon", || process("lab-hanging").is_none());
 
+    until("systemd has restarted lvsd", || main_pid().is_some_and(|pid| pid != killed));
     until("the next daemon has the VIP", || run("systemctl is-active lvsd").is_ok() && has_vip());
     run("systemctl stop lvsd").unwrap();
     assert!(calls().ends_with("stop\n"), "{}", calls());

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::diagnostic::Span;
 use crate::reading::program::{Program, program, sandbox};
 use crate::reading::section::{Schema, Section};
 use crate::reading::value;
@@ -143,6 +144,7 @@ fn hook(
 ) -> Result<VipHook, Reported> {
     let key = schema.title;
     if section.raw_text(key) == Some("none") {
+        check_cluster(section, key, section.key_or_table_span(key), cluster)?;
         return Ok(VipHook::Nothing);
     }
     let Some(table) = table(section, key, schema, cluster)? else { return Ok(VipHook::AsRelease) };
@@ -156,12 +158,21 @@ fn table<'a>(
     cluster: &ClusterContext,
 ) -> Result<Option<Section<'a>>, Reported> {
     let Some(table) = section.table(key, schema)? else { return Ok(None) };
-    if !cluster.has_cluster()? {
-        let what = format!("without a [cluster], the vip never moves, and `{key}` has no use");
-        let help = "take it out, and start the program as a unit of systemd";
-        return Err(section.problems.add(table.span, what, help));
-    }
+    check_cluster(section, key, table.span, cluster)?;
     Ok(Some(table))
+}
+
+fn check_cluster(
+    section: &Section<'_>,
+    key: &str,
+    span: Span,
+    cluster: &ClusterContext,
+) -> Result<(), Reported> {
+    if cluster.has_cluster()? {
+        return Ok(());
+    }
+    let what = format!("without a [cluster], the vip never moves, and `{key}` has no use");
+    Err(section.problems.add(span, what, "take it out, and start the program as a unit of systemd"))
 }
 
 fn with_timeout(table: &Section<'_>, default: Duration, max: &'static str) -> Result<VipProgram, Reported> {

@@ -30,8 +30,11 @@ enum Token {
     CloseIf,
     /// `esac` or `}`.
     Close,
-    /// A keyword of a loop.
-    Loop,
+    /// `for`, whose body runs at least once in a tracked script.
+    For,
+    /// `while` or `until`.
+    While,
+    Done,
     /// `&&` or `||`.
     Condition,
     Command {
@@ -49,18 +52,26 @@ pub(super) fn follow(script: &str, timeout: Duration) -> Flow {
     // How long the script has certainly slept, now and at the beginning of each open block.
     let mut slept = Duration::ZERO;
     let mut blocks = Vec::new();
+    // A sleep is uncertain after `&&` or `||`, and in a loop that can end before it.
     let mut is_conditional = false;
+    let mut can_leave_loop = false;
+    // Whether a healthy director can have ended the script before.
+    let mut can_have_passed = false;
     let mut rest = tokens.as_slice();
     while let [token, following @ ..] = rest {
         match token {
             Token::Open => blocks.push(slept),
             Token::Branch => slept = blocks.last().copied().unwrap_or(slept),
             Token::CloseIf | Token::Close => slept = blocks.pop().unwrap_or(slept),
-            Token::Loop | Token::Condition => {}
+            Token::While => can_leave_loop = true,
+            Token::Done => can_leave_loop = false,
+            Token::For | Token::Condition => {}
             Token::Command { line, text } => {
-                if let Some(time) = sleep_time(text).filter(|_| !is_conditional) {
+                can_have_passed |= is_successful_exit(text);
+                can_leave_loop |= text == "break" || text == "continue";
+                if let Some(time) = sleep_time(text).filter(|_| !is_conditional && !can_leave_loop) {
                     slept = slept.saturating_add(time);
-                    if blocks.is_empty() && slept >= timeout {
+                    if blocks.is_empty() && !can_have_passed && slept >= timeout {
                         flow.long_sleep.get_or_insert(*line);
                     }
                 }
@@ -100,9 +111,11 @@ fn add_tokens(tokens: &mut Vec<Token>, line: usize, command: &str) {
             "else" | "elif" => tokens.push(Token::Branch),
             "fi" => tokens.push(Token::CloseIf),
             "esac" | "}" => tokens.push(Token::Close),
-            "for" | "while" | "until" | "do" | "done" => tokens.push(Token::Loop),
+            "for" => tokens.push(Token::For),
+            "while" | "until" => tokens.push(Token::While),
+            "done" => tokens.push(Token::Done),
             "&&" => tokens.push(Token::Condition),
-            "function" | "then" => {}
+            "do" | "function" | "then" => {}
             _ if word.ends_with("(){") => tokens.push(Token::Open),
             _ if word.ends_with("()") => {}
             _ => break,
@@ -136,6 +149,13 @@ fn stopped_program(command: &str) -> Option<&'static str> {
     })
 }
 
+fn is_successful_exit(command: &str) -> bool {
+    command == "exit"
+        || command
+            .strip_prefix("exit ")
+            .is_some_and(|status| !status.parse().is_ok_and(|status: u8| status != 0))
+}
+
 fn kills(command: &str) -> bool {
     let program =
         command.trim_start_matches("sudo ").split(' ').next().and_then(|path| path.rsplit('/').next());
@@ -163,7 +183,8 @@ fn is_end(following: &[Token]) -> bool {
             Token::Open if skipped > 0 => skipped += 1,
             Token::CloseIf => skipped = skipped.saturating_sub(1),
             Token::Close if skipped > 1 => skipped -= 1,
-            Token::Branch | Token::Loop | Token::Condition | Token::Command { .. } if skipped > 0 => {}
+            Token::Close => return false,
+            _ if skipped > 0 => {}
             _ => return false,
         }
     }
@@ -213,6 +234,9 @@ mod tests {
             ("for i in 1 2; do a || { exit 1; }\nsleep 3; done", Some(2)),
             ("sleep 1\na\n/bin/sleep 1.5s", Some(3)),
             ("if a; then sleep 3; fi", None),
+            ("pidof nginx && exit 0; nginx; sleep 2", None),
+            ("for i in 1 2; do a && break; sleep 2; done", None),
+            ("until a; do sleep 2; done", None),
             ("sleep 1; sleep $PAUSE; sleep -5; sleep 1e99", None),
         ];
         for (script, line) in table {

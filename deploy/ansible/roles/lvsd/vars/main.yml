@@ -16,9 +16,9 @@ lvsd_config_is_active: "{{ lvsd_was_running and lvsd_before.config.sha256 ==
 lvsd_node_state: "{{ lvsd_cluster.nodes | default([]) |
   selectattr('name', 'eq', lvsd_before.node | default('')) | map(attribute='state') | first | default('') }}"
 
-# A VIP with a required monitor stays during a restart. Standby could move it to a former primary, or leave it without an owner.
+# A VIP with a required monitor that is not stateless stays during a restart. Standby could move it to a former primary, or leave it without an owner.
 lvsd_keeps_vip: "{{ lvsd_before.vips | default([]) | selectattr('mine') | selectattr('monitors', 'defined') |
-  map(attribute='monitors') | flatten | selectattr('required') | list | length > 0 }}"
+  map(attribute='monitors') | flatten | selectattr('required') | rejectattr('stateless', 'defined') | list | length > 0 }}"
 
 # Whether VIPs have to leave a director before it restarts. If an operator has put it into standby, it stays so.
 # A sole voter keeps its VIPs during a restart, and no other node could take them.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
@@ -31,6 +31,8 @@ pub(super) struct Guest {
 struct Invitation {
     node: Node,
     token: Token,
+    /// The node key of the first machine that has presented the token. Other users of that machine can see its command line.
+    holder: OnceLock<[u8; 32]>,
 }
 
 struct Reception {
@@ -53,8 +55,11 @@ pub(super) async fn receive(
         .with_context(|| format!("the cluster needs the TCP port {address}"))?;
     let mut invitations = Vec::new();
     for node in cluster.nodes.iter().filter(|node| node.name != me.name) {
-        let invitation =
-            Invitation { node: node.clone(), token: Token::generate(KeyHash::of(identity.key()))? };
+        let invitation = Invitation {
+            node: node.clone(),
+            token: Token::generate(KeyHash::of(identity.key()))?,
+            holder: OnceLock::new(),
+        };
         println!("On {}, run:\n\n  {}\n", node.name, invitation.command(unit, address));
         invitations.push(invitation);
     }
@@ -108,9 +113,9 @@ impl Reception {
         };
         let reduced = if role == Role::Witness { reduce_for_witness(&self.text) } else { None };
         let exchange = async {
-            guest.channel.send(&Answer::Ok(false)).await?;
+            guest.channel.send(&Answer::Ok(())).await?;
             guest.channel.send_file(reduced.as_ref().unwrap_or(&self.text)).await?;
-            guest.channel.receive::<Answer>(WAIT).await?.map_err(reported)
+            guest.channel.receive::<Answer<()>>(WAIT).await?.map_err(reported)
         };
         let result = exchange.await;
         result.with_context(|| format!("{} is not ready", guest.name))?;
@@ -121,18 +126,18 @@ impl Reception {
         let (stream, key) = JoinStream::accept_as(stream, &self.identity).await?;
         let mut channel = Channel::new(stream);
         let hello: Hello = channel.receive(HELLO_TIMEOUT).await.ok()?;
-        match self.node_of(&hello) {
+        match self.node_of(&hello, key) {
             Ok(node) => Some((Guest { name: hello.name, key, channel }, node.role)),
             Err(error) => {
-                let _ = channel.answer(Err(&error)).await;
+                let _ = channel.answer::<()>(Err(&error)).await;
                 None
             }
         }
     }
 
-    fn node_of(&self, hello: &Hello) -> anyhow::Result<&Node> {
+    fn node_of(&self, hello: &Hello, key: [u8; 32]) -> anyhow::Result<&Node> {
         let invitation = self.invitations.iter().find(|invitation| invitation.token.matches(&hello.token));
-        let Invitation { node, .. } =
+        let Invitation { node, holder, .. } =
             invitation.context("the token is from an earlier attempt; copy the command again")?;
         if node.name.as_str() != hello.name {
             bail!(
@@ -142,6 +147,9 @@ impl Reception {
         }
         if hello.is_witness != (node.role == Role::Witness) {
             bail!("the file makes {} a {}; copy the command again", node.name, node.role.name());
+        }
+        if *holder.get_or_init(|| key) != key {
+            bail!("another machine has used the token; begin again on the first director");
         }
         Ok(node)
     }

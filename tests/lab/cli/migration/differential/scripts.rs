@@ -2,12 +2,12 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 use harness::director::LVSD;
+use harness::is_long_run;
 use harness::network::Process;
 use harness::three_directors::ThreeDirectors;
 use harness::wait::{throughout, until};
@@ -15,7 +15,7 @@ use harness::wait::{throughout, until};
 use crate::cli::migration::{keepalived_command, kill_keepalived};
 
 /// All nodes share their files and processes, so the program has another name on each.
-const PRELUDE: &str = "#!/bin/bash\n[ -e /proc/sys/net/ipv4/conf/first ] && name=proxy0 || name=proxy1\n";
+const PRELUDE: &str = "#!/bin/bash\n[ -e /proc/sys/net/ipv4/conf/first ] && name=busybox0 || name=busybox1\n";
 
 /// The text of a script, and further lines of its definition and of its instance.
 type Case = (&'static str, &'static str, &'static str);
@@ -84,10 +84,10 @@ impl Site {
             if !runs {
                 self.programs[index] = None;
             } else if self.programs[index].is_none() {
-                let path = self.file(&format!("proxy{index}"));
+                let path = self.file(&format!("busybox{index}"));
                 fs::copy("/bin/busybox", &path).unwrap();
                 let mut command = Command::new(&path);
-                command.arg0("httpd").args(["-f", "-p", "8080", "-h"]).arg(self.file(""));
+                command.args(["httpd", "-f", "-p", "8080", "-h"]).arg(self.file(""));
                 let process = self.cluster.nodes[index].spawn("proxy", command);
                 fs::write(path.with_extension("pid"), process.id().to_string()).unwrap();
                 self.programs[index] = Some(process);
@@ -177,7 +177,7 @@ fn scripts_that_test_the_program() {
 
 #[test]
 fn scripts_that_stop_keepalived() {
-    for case in STOPS {
+    for case in STOPS.into_iter().take(if is_long_run() { STOPS.len() } else { 1 }) {
         compare(&[case], &[[true, true], [false, true], [true, true]], true);
     }
 }
