@@ -53,12 +53,12 @@ macro_rules! seeds {
 
 /// [`coverage`] checks these seeds, and proposes others if they lack a key or a step.
 mod extended {
-    seeds!(seed_20 seed_34 seed_52 seed_73 seed_119 seed_156 seed_1000000001);
+    seeds!(seed_06 seed_20 seed_34 seed_52 seed_73 seed_119 seed_156 seed_1000000001);
 }
 
 mod long {
     seeds!(
-        seed_01 seed_02 seed_03 seed_04 seed_05 seed_06 seed_07 seed_08 seed_09 seed_10 seed_11 seed_12 seed_13
+        seed_01 seed_02 seed_03 seed_04 seed_05 seed_07 seed_08 seed_09 seed_10 seed_11 seed_12 seed_13
         seed_14 seed_15 seed_16 seed_17 seed_18 seed_19 seed_21 seed_22 seed_23 seed_24 seed_25 seed_26
         seed_27 seed_28 seed_29 seed_30 seed_31 seed_32 seed_33 seed_35 seed_36 seed_37 seed_38
         seed_39 seed_40 seed_41 seed_42 seed_43 seed_44 seed_45 seed_46 seed_47 seed_48 seed_49 seed_50

@@ -159,7 +159,7 @@ fn scripts_keep_their_arguments() {
         )],
     )
     .has(&["/bin/echo >/dev/null 'INSTANCE' 'a' 'MASTER' '100'"])
-    .notes(&["f:5: ...a shell runs this", "f:5: ...FAULT"]);
+    .notes(&["f:5: ...a shell runs this"]);
 }
 
 #[test]

@@ -6,10 +6,11 @@ use std::os::unix::fs::PermissionsExt;
 use super::cluster::{import, instance};
 use super::{Import, NODES, import_files};
 
-/// Two directors with the priorities 110 and 100, these `lines` in their instance, and the `rest` below it.
+/// Two directors with the priorities 110 and 100, these `lines` in their instance, and the `rest` below it. Scripts come first.
 pub(super) fn pair(lines: &str, rest: &str) -> Import {
     let [a, b] = [110, 100].map(|priority| {
-        instance("web", "eth0", "192.0.2.1", &format!("priority {priority}\n{lines}")) + rest
+        let instance = instance("web", "eth0", "192.0.2.1", &format!("priority {priority}\n{lines}"));
+        if rest.starts_with("vrrp_script") { format!("{rest}\n{instance}") } else { instance + rest }
     });
     import("keepalived", &[("a", &a), ("b", &b)])
 }
@@ -29,9 +30,10 @@ fn with_script(text: &str, lines: &str, rest: &str) -> Import {
 
 #[test]
 fn each_vip_gets_its_own_monitors() {
-    let text = instance("a", "eth0", "192.0.2.1", "track_script { s }")
+    let text = "vrrp_script s { script /bin/true }\n".to_owned()
+        + &instance("a", "eth0", "192.0.2.1", "track_script { s }")
         + &instance("b", "eth0", "192.0.2.2", "track_process { p weight 5 }")
-        + "vrrp_script s { script /bin/true }\nvrrp_track_process p {\nprocess haproxy\nterminate_delay 1.5\n}";
+        + "vrrp_track_process p {\nprocess haproxy\nterminate_delay 1.5\n}";
     import("keepalived", &[("f", &text)])
         .has(&[
             "required = true, stateless = true }\n\n[[vip]]\nname = \"b\"",
@@ -45,8 +47,8 @@ fn each_vip_gets_its_own_monitors() {
 fn a_weight_is_noted_only_if_its_effect_changes() {
     let track = |lines| pair(lines, "vrrp_script s {\nscript /bin/true\nweight -20\n}");
     track("track_script { s }").has(&["/bin/true"]).lacks("required").notes(&[]);
-    track("track_script { s weight 2 }").notes(&["info: a:5: weight 2: ...difference of 10"]);
-    track("track_script { s }\nnopreempt").notes(&["info: a:10: weight -20: with `nopreempt`"]);
+    track("track_script { s weight 2 }").notes(&["info: a:9: weight 2: ...difference of 10"]);
+    track("track_script { s }\nnopreempt").notes(&["info: a:3: weight -20: with `nopreempt`"]);
     track("track_script { s weight 0 }").has(&["required = true, stateless = true"]).notes(&[]);
     track("track_script { s }\ntrack_interface { eth1 weight -60 }")
         .notes(&["differs from the other weights"; 2]);
@@ -62,6 +64,17 @@ fn a_script_that_keepalived_ignored_stays_off() {
     };
     grouped("").lacks("/bin/true").notes(&["keepalived ignores"]);
     grouped("sync_group_tracking_weight").has(&["/bin/true"]).notes(&[]);
+
+    let script = "vrrp_script s {\nscript /bin/true\n}";
+    pair("track_script { s }", &format!("\n{script}")).lacks("/bin/true").notes(&["stands below this block"]);
+    pair("track_script {\ns t\n}", script).lacks("/bin/true").notes(&["only `weight` and a number"]);
+    pair("notify_master /bin/true\nnotify_master /bin/false", "")
+        .lacks("/bin/false")
+        .notes(&["keeps the first one"]);
+    pair("track_script { s weight -20; }", script).lacks("required").notes(&["info: ...`s weight -20`"]);
+    pair("track_interface { eth1 weight 5 }", "vrrp_sync_group g {\ngroup { web }\n}")
+        .has(&["required = true"])
+        .notes(&["info: ...the monitor is required"]);
 }
 
 #[test]
@@ -75,9 +88,9 @@ fn a_script_that_cannot_work_as_before_is_noted_once() {
     };
     tracked("pidof nginx || systemctl stop keepalived", "root")
         .has(&["required = true"])
-        .notes(&["a:9: ...line 2 of ...stops keepalived...add `exit 1`"]);
+        .notes(&["a:2: ...line 2 of ...stops keepalived...add `exit 1`"]);
     tracked("pidof nginx || killall keepalived", "root")
-        .notes(&["info: a:9: ...line 2 of ...now moves the VIP"]);
+        .notes(&["info: a:2: ...line 2 of ...now moves the VIP"]);
     tracked("pidof nginx || exit 1\nsleep 3", "root")
         .notes(&["line 3 of ...beyond the timeout of 1s...has no owner"]);
     let shared = tempfile::NamedTempFile::new().unwrap();
@@ -163,6 +176,9 @@ fn each_state_keeps_its_script() {
         .has(&["on_fault = { run = \"/bin/true\"", "on_stop = { run = \"/bin/false\""])
         .lacks("on_release")
         .notes(&[]);
+    pair("notify_fault /bin/true\nvirtual_routes { blackhole 10.9.0.0/16 }", "")
+        .has(&["on_release"])
+        .notes(&["cannot express this", "not in `on_fault`"]);
 }
 
 #[test]

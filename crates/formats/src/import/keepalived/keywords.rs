@@ -88,12 +88,17 @@ impl EarlierLines {
 /// What a line has in common with its repetitions, if the first of them counts. Of other keywords, the last line counts.
 fn identity(parent: &str, line: &Directive) -> Option<String> {
     match (parent, line.name()) {
-        ("", "vrrp_instance" | "vrrp_sync_group" | "virtual_server_group") => {
+        ("", "vrrp_instance" | "vrrp_sync_group" | "vrrp_script" | "virtual_server_group") => {
             Some(format!("{} {}", line.name(), line.peek(1)))
         }
-        ("vrrp_sync_group", "group") | ("url", "digest") | ("DNS_CHECK", "name") => {
-            Some(line.name().to_owned())
-        }
+        (
+            "vrrp_instance" | "vrrp_sync_group",
+            "notify" | "notify_master" | "notify_backup" | "notify_fault" | "notify_stop",
+        )
+        | ("track_script", _)
+        | ("vrrp_sync_group", "group")
+        | ("url", "digest")
+        | ("DNS_CHECK", "name") => Some(line.name().to_owned()),
         _ => None,
     }
 }
@@ -107,6 +112,8 @@ fn reading(parent: &str, line: &Directive) -> Reading {
         "global_defs" => of_globals(line),
         "vrrp_instance" | "vrrp_sync_group" => of_instance(line),
         "virtual_ipaddress" | "virtual_ipaddress_excluded" => address(line),
+        "vrrp_script" => of_script(line),
+        "track_script" => tracked_script(line),
         "virtual_server" => of_service(line),
         "real_server" => of_realserver(line),
         "url" | "host" => of_checker(line),
@@ -141,6 +148,36 @@ fn of_instance(line: &Directive) -> Reading {
         "advert_int" => time(line, &(0.01..=255.0)),
         "down_timer_adverts" => number(line, 1, &(1..=100)),
         "version" => number(line, 1, &(2..=3)),
+        _ => Reading::AsWritten,
+    }
+}
+
+fn of_script(line: &Directive) -> Reading {
+    match line.name() {
+        "interval" | "timeout" => time(line, &(0.0..=*TIMES.end())),
+        "rise" | "fall" => number(line, 1, &(1..=MAX_NUMBER)),
+        "weight" => weight(line, 1),
+        _ => Reading::AsWritten,
+    }
+}
+
+/// A line of `track_script`.
+fn tracked_script(line: &Directive) -> Reading {
+    match line.peek_all() {
+        [_] => Reading::AsWritten,
+        [_, option, _, ..] if option == "weight" => weight(line, 2),
+        _ => Reading::ignored("only `weight` and a number can follow the name of a script"),
+    }
+}
+
+/// A number with a sign in the word at `index`, which can have a harmless suffix.
+fn weight(line: &Directive, index: usize) -> Reading {
+    let word = line.peek(index);
+    let (_, suffix) = values::leading_number(word.trim_start_matches('-'));
+    match word.strip_suffix(suffix) {
+        Some(number) if values::is_harmless_suffix(suffix) => {
+            Reading::Tolerated(replaced(line, index, number.to_owned()))
+        }
         _ => Reading::AsWritten,
     }
 }

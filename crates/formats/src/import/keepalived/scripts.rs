@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use nix::unistd::User;
 
-use super::Director;
+use super::{Director, instance};
 use crate::document::Keys;
 use crate::import::directive::Directive;
 use crate::import::machine::Machine;
@@ -111,9 +111,9 @@ pub(super) fn hooks(
                 let (kind, priority) = if owner.name() == "vrrp_sync_group" {
                     ("GROUP", "0")
                 } else {
-                    let own_priority = owner.block.peek("priority").map_or("100", |line| line.peek(1));
+                    let own_priority = || instance::priority(owner).to_string();
                     let first_priority =
-                        priorities.entry(owner.peek(1).to_owned()).or_insert_with(|| own_priority.to_owned());
+                        priorities.entry(owner.peek(1).to_owned()).or_insert_with(own_priority);
                     ("INSTANCE", first_priority.as_str())
                 };
                 arguments = vec![kind, owner.peek(1), state, priority];

@@ -96,7 +96,9 @@ fn blocks(lines: &[(Location, String)]) -> Result<Block, Error> {
 
 /// Notes a command with backslashes. Only the text of its `line` still has them all.
 fn note_escapes(directive: &Directive, line: &str) {
-    if directive.name() == "misc_path" && line.contains('\\') {
+    let is_command =
+        ["misc_path", "script"].contains(&directive.name()) || directive.name().starts_with("notify");
+    if is_command && line.contains('\\') {
         directive.note(
             "the import resolves backslashes twice, as keepalived did before version 2.3.2; later versions do that once: check the \
              arguments in the result",

@@ -1,5 +1,6 @@
 //! Converts the scripts, processes and interfaces that VRRP instances track to monitors of their VIP.
 
+use std::ptr;
 use std::time::Duration;
 
 use config::Interface;
@@ -7,6 +8,7 @@ use config::Interface;
 use super::Director;
 use super::scripts::{command, user};
 use super::syntax::{seconds, time};
+use super::values::ignored;
 use crate::document::Value;
 use crate::import::directive::Directive;
 use crate::import::draft::Group;
@@ -36,6 +38,11 @@ pub(super) fn add_monitors(blocks: &[&Directive], group: &mut Group, director: &
                 line.leave_out(format!("there is no such {kind}"));
                 continue;
             };
+            let mut above = director.tree.iter().take_while(|directive| !ptr::eq(*directive, *owner));
+            if kind == "vrrp_script" && !above.any(|directive| ptr::eq(directive, definition)) {
+                line.leave_out(ignored("its vrrp_script stands below this block"));
+                continue;
+            }
             let Some((source, weight)) = weight(line, definition) else { continue };
             if weight != 0 && kind == "vrrp_script" && owner.name() == "vrrp_instance" && !allows_weights {
                 line.leave_out("keepalived ignores a script with a weight in an instance of a sync group; `monitor` of the [[vip]] can run it");
@@ -70,9 +77,11 @@ fn add_interfaces(owner: &Directive, group: &mut Group, allows_weights: bool) {
         let Some((source, weight)) = weight(line, line) else { continue };
         if Interface::new(line.name()).is_none() {
             line.leave_out("this is not the name of an interface");
-        } else if weight != 0 && !allows_weights {
-            line.leave_out("keepalived ignores an interface with a weight in an instance of a sync group");
         } else {
+            if weight != 0 && !allows_weights {
+                line.inform("keepalived ignores the weight in an instance of a sync group, so the monitor is required");
+            }
+            let weight = if allows_weights { weight } else { 0 };
             let pace = Pace { fall: 1, rise: 1, ..Pace::new(INTERVAL, INTERVAL) };
             let monitor = pace.apply(monitor("link").with("interface", line.name()));
             add(group, required_if(monitor, weight == 0), source, weight);

@@ -31,6 +31,12 @@ impl Commands {
         }
         // End with `true`, so that `on_release` does not fail if a route is already gone.
         let release = format!("{}; true", self.release.join("; "));
+        // These keys replace `on_release` after a fault and at a stop.
+        for key in ["on_fault", "on_stop"].into_iter().filter(|key| hooks.has(key)) {
+            first.note(format!(
+                "it is not in `{key}`, since a VIP has one such program: add `{release}` to that one"
+            ));
+        }
         for (key, script) in [("on_acquire", self.acquire.join(" && ")), ("on_release", release)] {
             if hooks.has(key) {
                 first.note(format!(

@@ -35,7 +35,7 @@ pub(super) fn parse(words: &[&str], earlier: usize, has_ipv6: bool) -> Option<Ke
 
 /// Reads `MARK[/MASK]`. lvsd compares all bits.
 fn mark(word: &str) -> Option<u32> {
-    let (mark, mask) = word.split_once('/').unwrap_or((word, "0xffffffff"));
-    let has_all_bits = number(mask) == Some(u32::MAX);
+    let (mark, bits) = word.split_once('/').unwrap_or((word, "0xffffffff"));
+    let has_all_bits = number(bits) == Some(u32::MAX);
     number(mark).filter(|mark| has_all_bits && *mark > 0)
 }
