@@ -226,6 +226,18 @@ impl Programs {
         self.note_findings(directive, command, "", |_| true);
     }
 
+    /// Whether a command stops the old program.
+    pub(super) fn stops_old_program(&self, command: &Command<'_>) -> bool {
+        self.findings(command).iter().any(|(finding, _)| matches!(finding, Finding::Stops(_)))
+    }
+
+    /// Whether a script can also time out on a healthy director. That did no harm if the script caused its failovers by a stop.
+    pub(super) fn needs_more_time(&self, command: &Command<'_>, timeout: Duration) -> bool {
+        let Some((_, text)) = self.deciding_script(command) else { return false };
+        let flow = shell_flow::follow(&text, timeout);
+        !flow.stops.is_empty() && (flow.long_sleep.is_some() || flow.has_slow_branch)
+    }
+
     /// Like [`Self::review`], for a monitor of a VIP that has this `timeout`.
     pub(super) fn review_vip_monitor(
         &self,
@@ -242,7 +254,7 @@ impl Programs {
         let Some((path, text)) = deciding else { return };
 
         let place = |line| path.clone().map_or(Place::Command, |path| Place::Script { path, line });
-        let Flow { stops, long_sleep } = shell_flow::follow(&text, timeout);
+        let Flow { stops, long_sleep, .. } = shell_flow::follow(&text, timeout);
         for stop in stops {
             let what = format!("{} stops {}", place(stop.line), stop.program);
             if stop.is_failure {
@@ -330,7 +342,7 @@ impl Programs {
         }
         let key = (command.program().to_owned(), command.user.map(str::to_owned));
         let check = || match Path::new(command.program()) {
-            path if path.is_absolute() => check_program(path, command.user).err(),
+            path if path.is_absolute() => replacement_risk(path).or_else(|| check_program(path, command.user).err()),
             _ => Some(format!("there is no program {:?} here", command.program())),
         };
         self.obstacles.borrow_mut().entry(key).or_insert_with(check).clone()

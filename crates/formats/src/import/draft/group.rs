@@ -41,6 +41,8 @@ pub(in crate::import) struct Group {
     /// The VIP's `routes` and `rules`.
     pub(in crate::import) routing: Keys,
     pub(in crate::import) monitors: Vec<Monitor>,
+    /// The monitors whose scripts stop the old program, with the places of these scripts.
+    pub(in crate::import) stopping_monitors: Vec<(Location, Monitor)>,
     /// By how much each monitor that is not required changed the VRRP priority, with the place of that weight.
     pub(in crate::import) weights: Vec<(Location, i16)>,
     /// Whether the group must choose the same director as another group that ranks the directors alike, although no `with` joins them.
@@ -132,6 +134,21 @@ impl Group {
 
     pub(super) fn interfaces(&self) -> BTreeSet<String> {
         self.addresses.iter().map(|address| address.interface.clone()).collect()
+    }
+
+    /// Chooses `"auto"` if two directors have other names for the group's only interface. lvsd then finds it by the network of an address.
+    fn unify_interfaces(&mut self, others: &mut [Address], notes: &mut Notes) {
+        let only_interface = |addresses: &[Address]| addresses.iter().map(|address| address.interface.clone()).all_equal_value().ok();
+        let Some((own, other)) = only_interface(&self.addresses).zip(only_interface(others)) else { return };
+        let has_network = self.addresses.iter().any(|address| address.net.prefix_len() < address.net.max_prefix_len());
+        if own == other || !has_network {
+            return;
+        }
+        for address in self.addresses.iter_mut().chain(others) {
+            "auto".clone_into(&mut address.interface);
+        }
+        let text = "its interface has another name on each director, so lvsd chooses the interface that has an address in the VIP's network";
+        notes.inform(&self.at, self.title(), text);
     }
 
     pub(super) fn score(&self, director: &str) -> i32 {
@@ -333,7 +350,16 @@ impl Part for Group {
         self.hooks = other.hooks;
         other.routing.extend(&self.routing);
         self.routing = other.routing;
+        self.unify_interfaces(&mut other.addresses, notes);
         merge::merge(&mut self.addresses, other.addresses, origin, notes);
+    }
+
+    fn explain_difference(key: &str) -> Option<&'static str> {
+        match key {
+            "stickiness" => Some("only `nopreempt` of the preferred director decides whether the VIP returns"),
+            "preempt_delay" => Some("only the delay of the preferred director counts"),
+            _ => None,
+        }
     }
 }
 

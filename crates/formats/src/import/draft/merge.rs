@@ -19,6 +19,11 @@ pub(super) trait Part: Sized {
 
     /// Merges in the additional content that another imported file has for the same object.
     fn absorb(&mut self, _other: Self, _origin: &str, _notes: &mut Notes) {}
+
+    /// Why it needs no work that the files have different values of a key, if that is so.
+    fn explain_difference(_key: &str) -> Option<&'static str> {
+        None
+    }
 }
 
 /// Removes duplicate objects within one imported file, with a note for each. The first occurrence is kept.
@@ -80,7 +85,10 @@ pub(super) fn merge<T: Part>(known: &mut Vec<T>, new: Vec<T>, origin: &str, note
                 "`{key}` is {here} for {origin}, but {there} at {}; all directors now have {used}",
                 existing.at()
             );
-            notes.add(&at, existing.title(), advice);
+            match T::explain_difference(key) {
+                Some(reason) => notes.inform(&at, existing.title(), format!("{advice}, since {reason}")),
+                None => notes.add(&at, existing.title(), advice),
+            }
         }
     }
 

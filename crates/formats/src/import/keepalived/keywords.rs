@@ -4,6 +4,7 @@
 //! and 2.4.3, which agree on these keywords. A build with `--enable-strict-config-checks` ignores a number with a suffix.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use config::Interface;
@@ -142,6 +143,7 @@ fn of_instance(line: &Directive) -> Reading {
             let cause = "it accepts only a whole number from 1 to 255".to_owned();
             Reading::Changed(replaced(line, 1, "100".to_owned()), cause)
         }
+        "interface" if line.peek(1).parse::<IpAddr>().is_ok() => Reading::ignored("it needs the name of an interface"),
         "nopreempt" => switch(line),
         "smtp_alert" | "strict_mode" => boolean(line),
         "preempt_delay" => time(line, &(0.0..=1000.0)),

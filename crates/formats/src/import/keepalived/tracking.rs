@@ -4,6 +4,8 @@ use std::ptr;
 use std::time::Duration;
 
 use config::Interface;
+use failover::MAX_MONITORS;
+use itertools::Itertools;
 
 use super::Director;
 use super::scripts::{command, user};
@@ -14,6 +16,7 @@ use crate::import::directive::Directive;
 use crate::import::draft::Group;
 use crate::import::machine::Machine;
 use crate::import::monitor::{COUNTS, INTERVALS, Monitor, Pace, TIMEOUTS, limited, monitor};
+use crate::import::source::Notes;
 
 /// Each list of tracked objects, with the directive that defines them.
 const LISTS: [(&str, &str); 2] = [("track_script", "vrrp_script"), ("track_process", "vrrp_track_process")];
@@ -35,7 +38,7 @@ pub(super) fn add_monitors(blocks: &[&Directive], group: &mut Group, director: &
                 .iter()
                 .find(|directive| directive.name() == kind && directive.peek(1) == line.name())
             else {
-                line.leave_out(format!("there is no such {kind}"));
+                line.leave_out(ignored(format!("there is no such {kind}")));
                 continue;
             };
             let mut above = director.tree.iter().take_while(|directive| !ptr::eq(*directive, *owner));
@@ -55,6 +58,9 @@ pub(super) fn add_monitors(blocks: &[&Directive], group: &mut Group, director: &
                 _ => process(definition, is_required),
             };
             if let Some(monitor) = monitor {
+                if stops_keepalived(definition, director, machine) {
+                    group.stopping_monitors.push((definition.at.clone(), monitor.clone()));
+                }
                 add(group, monitor, source, weight);
             }
         }
@@ -63,6 +69,25 @@ pub(super) fn add_monitors(blocks: &[&Directive], group: &mut Group, director: &
     for owner in blocks {
         add_interfaces(owner, group, allows_weights || owner.name() != "vrrp_instance");
     }
+}
+
+/// Gives all groups of a director the monitors whose scripts stop keepalived, since such a stop moved all of them.
+pub(super) fn share_stopping_monitors(groups: &mut [Group], notes: &mut Notes) {
+    let stopping: Vec<_> = groups.iter().flat_map(|group| &group.stopping_monitors).unique().take(MAX_MONITORS).cloned().collect();
+    for group in groups {
+        for (at, monitor) in &stopping {
+            let is_tracked = group.monitors.iter().any(|own| own.get("command") == monitor.get("command"));
+            if !is_tracked {
+                group.monitors.push(monitor.clone());
+                notes.inform(at, "vrrp_script", "it stops keepalived, which moved all instances, so each VIP has this monitor");
+            }
+        }
+    }
+}
+
+fn stops_keepalived(definition: &Directive, director: &Director, machine: &Machine) -> bool {
+    let Some(line) = definition.block.peek("script") else { return false };
+    machine.programs.stops_old_program(&command(line, user(None, 1, director)))
 }
 
 fn add_interfaces(owner: &Directive, group: &mut Group, allows_weights: bool) {
@@ -165,7 +190,13 @@ fn script(script: &Directive, is_required: bool, director: &Director, machine: &
     let count = |name| {
         block.find(name).and_then(|setting| Some(limited(setting, setting.number()?, &COUNTS))).unwrap_or(1)
     };
-    let timeout = timeout.unwrap_or_else(|| limited(script, interval, &TIMEOUTS));
+    let mut timeout = timeout.unwrap_or_else(|| limited(script, interval, &TIMEOUTS));
+    if machine.programs.needs_more_time(&command, timeout) {
+        line.inform(format!(
+            "it sleeps beyond its timeout of {timeout:?}, which hid its result from keepalived; the monitor now waits for that result"
+        ));
+        timeout = *TIMEOUTS.end();
+    }
     let pace = Pace { fall: count("fall"), rise: count("rise"), ..Pace::new(interval, timeout) };
     let monitor = required_if(pace.apply(command.monitor()), is_required);
 

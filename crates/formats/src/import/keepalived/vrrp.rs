@@ -53,10 +53,11 @@ pub(super) fn read(
         }
     }
 
-    let groups = sets
+    let mut groups: Vec<Group> = sets
         .iter()
         .filter_map(|blocks| group(blocks, director, machine, priorities, draft.is_cluster()))
         .collect();
+    tracking::share_stopping_monitors(&mut groups, &mut draft.notes);
     draft.add_groups(&director.origin, groups);
     for instance in instances {
         note_missing_directors(instance, draft);
@@ -241,6 +242,7 @@ fn address(line: &Directive, default: Option<&str>, machine: &Machine) -> Result
             "brd" | "broadcast" if words.peek().is_some_and(|value| ["+", &broadcast].contains(value)) => {
                 words.next();
             }
+            "brd" | "broadcast" if words.next().is_some() => line.inform("lvsd uses the broadcast address of the network"),
             other => unsupported_words.push(other),
         }
     }

@@ -22,7 +22,7 @@ const WRITABLE: [&str; 5] =
 /// The commands and API paths with which the common providers assign an address.
 const ASSIGNMENTS: &str = "(?i)assign[-_]?private[-_]?ip|assign[-_]?ipv6|associate[-_]?(eip)?[-_]?address|replace[-_]route|\
     floating[-_ ]?ip|reserved[-_]ip|elastic-ip|flexible-ip|assign-ip|alias[-_]?ip|network-interfaces update|add-access-config|\
-    nic ip-config|api\\.hetzner\\.cloud|robot-ws\\.your-server\\.de|api\\.digitalocean\\.com|api\\.ovh\\.com";
+    nic ip-config|api\\.hetzner\\.cloud|robot-ws\\.your-server\\.de|api\\.digitalocean\\.com|api\\.ovh\\.com|https://\\S*/failover";
 
 /// The programs through which a script reaches a provider.
 const CLIENTS: [&str; 15] = [

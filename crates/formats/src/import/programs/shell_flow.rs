@@ -11,6 +11,8 @@ pub(super) struct Flow {
     pub(super) stops: Vec<Stop>,
     /// The line of a `sleep` outside all conditions with which the script reaches its timeout.
     pub(super) long_sleep: Option<usize>,
+    /// Whether a branch without a stop sleeps until the timeout. A healthy director may take that branch.
+    pub(super) has_slow_branch: bool,
 }
 
 pub(super) struct Stop {
@@ -48,7 +50,7 @@ const MAX_STOPS: usize = 16;
 
 pub(super) fn follow(script: &str, timeout: Duration) -> Flow {
     let tokens = tokens(script);
-    let mut flow = Flow { stops: Vec::new(), long_sleep: None };
+    let mut flow = Flow { stops: Vec::new(), long_sleep: None, has_slow_branch: false };
     // How long the script has certainly slept, now and at the beginning of each open block.
     let mut slept = Duration::ZERO;
     let mut blocks = Vec::new();
@@ -57,8 +59,12 @@ pub(super) fn follow(script: &str, timeout: Duration) -> Flow {
     let mut can_leave_loop = false;
     // Whether a healthy director can have ended the script before.
     let mut can_have_passed = false;
+    // The number of blocks around a sleep that has reached the timeout, unless a stop has followed.
+    let mut slow_depth = None;
     let mut rest = tokens.as_slice();
     while let [token, following @ ..] = rest {
+        let ends_branch = matches!(token, Token::Branch | Token::CloseIf | Token::Close);
+        flow.has_slow_branch |= ends_branch && slow_depth == Some(blocks.len());
         match token {
             Token::Open => blocks.push(slept),
             Token::Branch => slept = blocks.last().copied().unwrap_or(slept),
@@ -71,6 +77,9 @@ pub(super) fn follow(script: &str, timeout: Duration) -> Flow {
                 can_leave_loop |= text == "break" || text == "continue";
                 if let Some(time) = sleep_time(text).filter(|_| !is_conditional && !can_leave_loop) {
                     slept = slept.saturating_add(time);
+                    if slept >= timeout {
+                        slow_depth = Some(blocks.len());
+                    }
                     if blocks.is_empty() && !can_have_passed && slept >= timeout {
                         flow.long_sleep.get_or_insert(*line);
                     }
@@ -79,6 +88,7 @@ pub(super) fn follow(script: &str, timeout: Duration) -> Flow {
                     let is_failure = slept >= timeout
                         || exits_with_failure(following)
                         || (kills(text) && is_end(following));
+                    slow_depth = None;
                     flow.stops.push(Stop { line: *line, program, is_failure });
                 }
             }
