@@ -5,8 +5,8 @@
 
 mod back;
 mod checks;
+mod keepalived;
 mod monitors;
-mod process_tree;
 mod switch;
 mod sync_daemons;
 mod together;

@@ -10,7 +10,7 @@ use lvsd::cluster::sync;
 use lvsd::config::Config;
 use lvsd::kernel::lease_filter;
 
-use super::process_tree;
+use super::keepalived;
 use super::sync_daemons::StoppedDaemons;
 use super::virtual_mac::MovedAddresses;
 use crate::cli::run;
@@ -83,10 +83,9 @@ fn disable_and_kill(unit: &str) -> anyhow::Result<()> {
 
 fn kill(unit: &str) -> anyhow::Result<()> {
     // The other processes in keepalived's unit are servers that its scripts have started. Those of Heartbeat's unit include ldirectord.
-    let main =
-        property(unit, "MainPID").parse().ok().filter(|main| process_tree::name(*main) == "keepalived");
+    let main = property(unit, "MainPID").parse().ok().filter(|main| keepalived::is_keepalived(*main));
     if let Some(main) = main {
-        process_tree::kill(main);
+        keepalived::kill(main);
     } else {
         // Send SIGSTOP first, so that no child process can react to the death of its parent.
         for signal in ["SIGSTOP", "SIGKILL"] {

@@ -342,7 +342,9 @@ impl Programs {
         }
         let key = (command.program().to_owned(), command.user.map(str::to_owned));
         let check = || match Path::new(command.program()) {
-            path if path.is_absolute() => replacement_risk(path).or_else(|| check_program(path, command.user).err()),
+            path if path.is_absolute() => {
+                replacement_risk(path).or_else(|| check_program(path, command.user).err())
+            }
             _ => Some(format!("there is no program {:?} here", command.program())),
         };
         self.obstacles.borrow_mut().entry(key).or_insert_with(check).clone()

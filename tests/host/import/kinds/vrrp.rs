@@ -169,16 +169,23 @@ fn a_pair_is_told_first_that_it_needs_a_witness() {
 #[test]
 fn a_script_that_stops_keepalived_gets_its_time_and_moves_all_vips() {
     let script = "if curl -f localhost; then sleep 3; else service keepalived stop; exit 1; fi";
-    let rest = "vrrp_script s {\nscript \"SCRIPT\"\n}\n".to_owned() + &instance("mail", "eth1", "198.51.100.2", "");
+    let rest =
+        "vrrp_script s {\nscript \"SCRIPT\"\n}\n".to_owned() + &instance("mail", "eth1", "198.51.100.2", "");
     let result = with_script(script, "track_script { s }", &rest);
-    result.has(&["timeout = \"60s\""]).notes(&["info: ...each VIP has", "info: ...waits for that result", "info: ...now moves the VIP"]);
+    result.has(&["timeout = \"60s\""]).notes(&[
+        "info: ...each VIP has",
+        "info: ...waits for that result",
+        "info: ...now moves the VIP",
+    ]);
     assert_eq!(result.file.matches("required = true").count(), 2);
 }
 
 #[test]
 fn interfaces_with_different_names_are_found_by_their_network() {
     let [a, b] = ["ens192", "ens160"].map(|interface| instance("web", interface, "192.0.2.1", ""));
-    import("keepalived", &[("a", &a), ("b", &b)]).has(&["interface = \"auto\""]).notes(&["info: ...another name"]);
+    import("keepalived", &[("a", &a), ("b", &b)])
+        .has(&["interface = \"auto\""])
+        .notes(&["info: ...another name"]);
     let [a, b] = [a, b].map(|text| text.replace("/24", ""));
     import("keepalived", &[("a", &a), ("b", &b)]).has(&["ens192"]).notes(&["`interface` is \"ens160\""]);
 }

@@ -138,9 +138,12 @@ impl Group {
 
     /// Chooses `"auto"` if two directors have other names for the group's only interface. lvsd then finds it by the network of an address.
     fn unify_interfaces(&mut self, others: &mut [Address], notes: &mut Notes) {
-        let only_interface = |addresses: &[Address]| addresses.iter().map(|address| address.interface.clone()).all_equal_value().ok();
+        let only_interface = |addresses: &[Address]| {
+            addresses.iter().map(|address| address.interface.clone()).all_equal_value().ok()
+        };
         let Some((own, other)) = only_interface(&self.addresses).zip(only_interface(others)) else { return };
-        let has_network = self.addresses.iter().any(|address| address.net.prefix_len() < address.net.max_prefix_len());
+        let has_network =
+            self.addresses.iter().any(|address| address.net.prefix_len() < address.net.max_prefix_len());
         if own == other || !has_network {
             return;
         }
@@ -356,7 +359,9 @@ impl Part for Group {
 
     fn explain_difference(key: &str) -> Option<&'static str> {
         match key {
-            "stickiness" => Some("only `nopreempt` of the preferred director decides whether the VIP returns"),
+            "stickiness" => {
+                Some("only `nopreempt` of the preferred director decides whether the VIP returns")
+            }
             "preempt_delay" => Some("only the delay of the preferred director counts"),
             _ => None,
         }

@@ -143,7 +143,9 @@ fn of_instance(line: &Directive) -> Reading {
             let cause = "it accepts only a whole number from 1 to 255".to_owned();
             Reading::Changed(replaced(line, 1, "100".to_owned()), cause)
         }
-        "interface" if line.peek(1).parse::<IpAddr>().is_ok() => Reading::ignored("it needs the name of an interface"),
+        "interface" if line.peek(1).parse::<IpAddr>().is_ok() => {
+            Reading::ignored("it needs the name of an interface")
+        }
         "nopreempt" => switch(line),
         "smtp_alert" | "strict_mode" => boolean(line),
         "preempt_delay" => time(line, &(0.0..=1000.0)),

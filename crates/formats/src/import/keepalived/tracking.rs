@@ -73,13 +73,23 @@ pub(super) fn add_monitors(blocks: &[&Directive], group: &mut Group, director: &
 
 /// Gives all groups of a director the monitors whose scripts stop keepalived, since such a stop moved all of them.
 pub(super) fn share_stopping_monitors(groups: &mut [Group], notes: &mut Notes) {
-    let stopping: Vec<_> = groups.iter().flat_map(|group| &group.stopping_monitors).unique().take(MAX_MONITORS).cloned().collect();
+    let stopping: Vec<_> = groups
+        .iter()
+        .flat_map(|group| &group.stopping_monitors)
+        .unique_by(|(_, monitor)| monitor)
+        .take(MAX_MONITORS)
+        .cloned()
+        .collect();
     for group in groups {
         for (at, monitor) in &stopping {
             let is_tracked = group.monitors.iter().any(|own| own.get("command") == monitor.get("command"));
             if !is_tracked {
                 group.monitors.push(monitor.clone());
-                notes.inform(at, "vrrp_script", "it stops keepalived, which moved all instances, so each VIP has this monitor");
+                notes.inform(
+                    at,
+                    "vrrp_script",
+                    "it stops keepalived, which moved all instances, so each VIP has this monitor",
+                );
             }
         }
     }

@@ -56,8 +56,11 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
             "use an [[alert]], or `lvsd events`",
         ),
         ("notify_up", "use an [[alert]] with `run` and on = [\"realserver_up\"]"),
-        ("notify_down", "use an [[alert]] with `run` and on = [\"realserver_down\"]; to move the VIP when a local server fails, give the \
-             [[vip]] a `monitor`"),
+        (
+            "notify_down",
+            "use an [[alert]] with `run` and on = [\"realserver_down\"]; to move the VIP when a local server fails, give the \
+             [[vip]] a `monitor`",
+        ),
         (
             "quorum, hysteresis",
             "realservers serve until none is left, and only then the fallback; `min_serving` keeps failed ones in service",

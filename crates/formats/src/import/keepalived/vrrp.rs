@@ -242,7 +242,9 @@ fn address(line: &Directive, default: Option<&str>, machine: &Machine) -> Result
             "brd" | "broadcast" if words.peek().is_some_and(|value| ["+", &broadcast].contains(value)) => {
                 words.next();
             }
-            "brd" | "broadcast" if words.next().is_some() => line.inform("lvsd uses the broadcast address of the network"),
+            "brd" | "broadcast" if words.next().is_some() => {
+                line.inform("lvsd uses the broadcast address of the network")
+            }
             other => unsupported_words.push(other),
         }
     }
