@@ -22,11 +22,11 @@ pub(super) const LVSD: &str = "lvsd";
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Kills the other program before it can remove its services and addresses, and starts lvsd, which takes them over. If that fails, the other
-/// program runs again.
-pub(super) fn replace(config: &Config, unit: &str) -> anyhow::Result<()> {
+/// program runs again. Returns the sync daemons that it has stopped.
+pub(super) fn replace(config: &Config, unit: &str) -> anyhow::Result<StoppedDaemons> {
     let mut stopped = StoppedDaemons::default();
     let mut moved = MovedAddresses::default();
-    let Err(error) = switch(config, unit, &mut stopped, &mut moved) else { return Ok(()) };
+    let Err(error) = switch(config, unit, &mut stopped, &mut moved) else { return Ok(stopped) };
     // The stop also fails if lvsd has no unit, which must not keep the other program from starting.
     if let Err(stop_error) = stop_lvsd() {
         if is_running(LVSD) {

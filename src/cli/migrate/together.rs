@@ -9,7 +9,8 @@
 //! 4. It starts lvsd: first the witnesses, then the directors without a VIP, then the owners at the same time. The other program would take
 //!    the VIP of an owner that has fallen silent.
 //!
-//! If step 3 or 4 fails anywhere, all machines undo both. The daemons start as a cluster from copied files, in which all nodes vote at once. The leader then converts it into a joined cluster.
+//! If step 3 or 4 fails anywhere, all machines undo both, the owners first. The daemons start as a cluster from copied files, in which all
+//! nodes vote at once. The leader then converts it into a joined cluster.
 
 mod leader;
 mod links;
@@ -71,8 +72,8 @@ pub(super) fn check_order(config: &Config, unit: &str) -> anyhow::Result<()> {
             net::TcpStream::connect_timeout(&SocketAddr::new(*link, cluster.port), CONNECT_TIMEOUT);
         ensure!(
             !connection.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused),
-            "a migration was interrupted, and {unit} on {0} would take the VIP of this machine; run this command on {0} first, or delete {1} \
-             here to begin again",
+            "a migration was interrupted, and {unit} on {0} would take the VIP of this machine; run this command on {0} first. If {0} has a VIP \
+             too, delete {1} here, and begin again",
             node.name,
             cluster.keys.display()
         );

@@ -46,7 +46,7 @@ pub(in crate::cli::migrate) fn lead(
     let guests = runtime.block_on(reception::receive(&me.cluster, me.me()?, identity, unit, text))?;
     node_keys.extend(guests.iter().map(|guest| (guest.name.clone(), guest.key)));
 
-    let mut migration = Migration { runtime, name, me, guests };
+    let mut migration = Migration { runtime, name, me, guests, switched_owners: Vec::new() };
     let result = migration.run(socket, unit, node_keys);
     migration.finish(&result);
     println!("{}", result?);
@@ -68,6 +68,8 @@ struct Migration<'a> {
     name: String,
     me: Participant<'a>,
     guests: Vec<Guest>,
+    /// The owners of VIPs that have got the order to start lvsd.
+    switched_owners: Vec<String>,
 }
 
 impl Migration<'_> {
@@ -86,14 +88,8 @@ impl Migration<'_> {
         };
         self.take(&Step::TestLinks, &all).map_err(begin_again)?;
         if let Err(error) = self.switch(&all, node_keys) {
-            return Err(match self.take(&Step::Undo, &all) {
-                Ok(_) => begin_again(error),
-                Err(failure) => anyhow!(
-                    "{error:#}\nNot all machines have returned to {unit}, so a VIP can have two owners:\n{failure:#}\n\
-                     Run `lvsd migrate --back {}` on those directors.",
-                    shell_word(unit)
-                ),
-            });
+            self.undo(&all, unit).map_err(|failure| anyhow!("{error:#}\n{failure:#}"))?;
+            return Err(begin_again(error));
         }
 
         convert(socket, &self.me.cluster).map_err(|error| {
@@ -117,10 +113,35 @@ impl Migration<'_> {
         let (witnesses, directors): (Vec<_>, Vec<_>) = all.iter().cloned().partition(is_witness);
         let (owners, backups): (Vec<_>, Vec<_>) =
             directors.into_iter().partition(|name| owners.contains(name));
-        for names in [witnesses, backups, owners].iter().filter(|names| !names.is_empty()) {
-            self.take(&Step::Switch, names)?;
+        self.start_lvsd(&witnesses)?;
+        self.start_lvsd(&backups)?;
+        self.switched_owners.clone_from(&owners);
+        self.start_lvsd(&owners)
+    }
+
+    fn start_lvsd(&mut self, names: &[String]) -> anyhow::Result<()> {
+        self.take(&Step::Switch, names)?;
+        if !names.is_empty() {
             println!("lvsd runs on {}.", names.join(" and "));
         }
+        Ok(())
+    }
+
+    /// The owners return first. If one of them may still run lvsd, the other program on a backup would take its VIP, so the backups stay.
+    fn undo(&mut self, all: &[String], unit: &str) -> anyhow::Result<()> {
+        let word = shell_word(unit);
+        let (owners, others): (Vec<_>, Vec<_>) =
+            all.iter().cloned().partition(|name| self.switched_owners.contains(name));
+        self.take(&Step::Undo, &owners).map_err(|error| {
+            anyhow!(
+                "Not all owners of VIPs have returned to {unit}, so lvsd stays on the other machines:\n{error:#}\n\
+                 If `lvsd status` shows all nodes, finish with `lvsd cluster convert`. Otherwise run `lvsd migrate --back {word}` on each \
+                 director, on the owners first."
+            )
+        })?;
+        self.take(&Step::Undo, &others).map_err(|error| {
+            anyhow!("Not all machines have returned to {unit}:\n{error:#}\nRun `lvsd migrate --back {word}` on those directors.")
+        })?;
         Ok(())
     }
 

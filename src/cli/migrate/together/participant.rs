@@ -22,7 +22,8 @@ use crate::cli::member::state::{Backups, StateDirectory};
 use crate::cli::member::{Machine, files};
 use crate::cli::migrate::checks::{self, has_vip};
 use crate::cli::migrate::switch::{self, LVSD};
-use crate::cli::systemd::systemctl;
+use crate::cli::migrate::sync_daemons::StoppedDaemons;
+use crate::cli::systemd::{is_running, systemctl};
 
 pub(super) struct Participant<'a> {
     machine: Machine,
@@ -32,7 +33,9 @@ pub(super) struct Participant<'a> {
     text: Vec<u8>,
     config: Config,
     pub(super) cluster: Cluster,
+    /// Whether lvsd may run here, or the other program may have ended.
     has_switched: bool,
+    stopped_daemons: StoppedDaemons,
 }
 
 impl<'a> Participant<'a> {
@@ -44,7 +47,9 @@ impl<'a> Participant<'a> {
         text: Vec<u8>,
     ) -> anyhow::Result<Self> {
         let (config, cluster) = machine.parse(&text)?;
-        let participant = Self { machine, socket, unit, text, config, cluster, has_switched: false };
+        let stopped_daemons = StoppedDaemons::default();
+        let participant =
+            Self { machine, socket, unit, text, config, cluster, has_switched: false, stopped_daemons };
         participant.check()?;
         Ok(participant)
     }
@@ -101,8 +106,10 @@ impl<'a> Participant<'a> {
             self.has_switched = true;
             return systemctl(&["enable", "--now", WITNESS_UNIT]);
         };
-        switch::replace(&self.config, unit)?;
-        self.has_switched = true;
+        let result = switch::replace(&self.config, unit);
+        // After a failure, `replace` returns to the other program, which can fail too.
+        self.has_switched = result.is_ok() || is_running(LVSD) || !is_running(unit);
+        self.stopped_daemons = result?;
         Ok(())
     }
 
@@ -111,6 +118,7 @@ impl<'a> Participant<'a> {
             _ if !self.has_switched => {}
             Some(unit) => {
                 switch::stop_lvsd()?;
+                self.stopped_daemons.start_again();
                 switch::restart(unit)?;
             }
             None => systemctl(&["disable", "--now", WITNESS_UNIT])?,

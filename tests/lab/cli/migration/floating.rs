@@ -82,8 +82,8 @@ impl Site {
         (leader, commands)
     }
 
-    /// Runs the commands of the other machines, and does the work of systemd until all commands have ended with this status.
-    fn follow(&mut self, leader: Process, commands: &[String], status: i32) {
+    /// Runs the commands of the other machines, and does the work of systemd until all commands have ended.
+    fn run_commands(&mut self, leader: Process, commands: &[String]) -> Vec<Process> {
         let mut processes = vec![leader];
         processes
             .extend(self.machines[1..].iter().zip(commands).map(|(machine, command)| machine.spawn(command)));
@@ -93,6 +93,12 @@ impl Site {
             }
             processes.iter_mut().all(|process| process.exited().is_some())
         });
+        processes
+    }
+
+    /// Like [`Self::run_commands`], and expects this exit status everywhere.
+    fn follow(&mut self, leader: Process, commands: &[String], status: i32) {
+        let mut processes = self.run_commands(leader, commands);
         for (process, machine) in processes.iter_mut().zip(&self.machines) {
             assert_eq!(process.wait().code(), Some(status), "{}", machine.output());
         }
@@ -166,11 +172,13 @@ fn a_pair_switches_with_one_command_on_each_machine() {
 
 #[test]
 fn all_machines_return_if_lvsd_does_not_start_on_the_owner() {
-    let mut site = Site::start("");
+    let site = Site::start("");
     site.import("", 0);
-    let (leader, commands) = site.lead();
+    let (mut leader, commands) = site.lead();
     site.machines[0].fail_next_start();
-    site.follow(leader, &commands, 1);
+    let mut guest = site.machines[1].spawn(&commands[0]);
+    assert_eq!([leader.wait().code(), guest.wait().code()], [Some(1); 2]);
+    assert!(site.machines[1].take_start());
     for (machine, node) in site.machines.iter().zip(&site.cluster.nodes).take(2) {
         assert!(machine.output().contains("keepalived runs on all directors"), "{}", machine.output());
         assert!(node.directory().join("restarted").exists());
@@ -178,10 +186,30 @@ fn all_machines_return_if_lvsd_does_not_start_on_the_owner() {
     }
 
     // An interruption would have left the keys.
-    site.cluster.stop(1, Signal::SIGTERM);
     write_keys(&site.cluster.nodes[0]);
     let refusal = site.machines[0].expect_exit(1, "lvsd migrate keepalived");
     assert!(refusal.contains("run this command on litsha22 first"), "{refusal}");
+}
+
+#[test]
+fn a_backup_stays_with_lvsd_if_the_command_of_the_owner_ends_during_its_start() {
+    let mut site = Site::start("nopreempt");
+    site.cluster.nodes[0].run(["ip", "link", "add", "broken", "type", "bridge"]);
+    site.until_served_by(1);
+    site.cluster.nodes[0].run(["ip", "link", "delete", "broken"]);
+    site.import("", 0);
+    let watcher = site.cluster.watch_arp();
+
+    let (leader, commands) = site.lead();
+    site.machines[1].interrupt_start();
+    site.run_commands(leader, &commands);
+    let output = site.machines[0].output();
+    assert!(output.contains("lvsd stays on the other machines"), "{output}");
+    assert!(!site.cluster.nodes[0].directory().join("restarted").exists());
+    site.start_if_asked(1);
+    site.until_healthy();
+    site.cluster.run(0, ["cluster", "convert"]);
+    watcher.assert_one_owner();
 }
 
 #[test]

@@ -9,13 +9,14 @@ use harness::network::{Node, Process};
 
 /// Sends signals to the real keepalived, and leaves all starts to the test. If the file `fails` exists, lvsd's next start and
 /// stop fail, as without its unit. The file `substate` has the state of lvsd's unit. The file `started` asks the test to start lvsd.
+/// If the file `interrupts` exists, the command ends during that start, as when its terminal closes.
 const SYSTEMCTL: &str = r#"#!/bin/sh -e
 case "$*" in
 'show '*' keepalived') if [ -e group ]; then echo running; fi ;;
 'show --property=SubState --value lvsd') if [ -e substate ]; then cat substate; fi ;;
 'kill --signal SIGSTOP keepalived') kill -s STOP -- "-$(cat group)" ;;
 'kill --signal SIGKILL keepalived') kill -s KILL -- "-$(cat group)"; rm group ;;
-'enable --now lvsd' | 'enable --now lvsd-witness.service') [ ! -e fails ]; : >started ;;
+'enable --now lvsd' | 'enable --now lvsd-witness.service') [ ! -e fails ]; : >started; if [ -e interrupts ]; then kill "$PPID"; fi ;;
 'restart keepalived') : >restarted ;;
 'start lvsd-trial.service') sh -ec "$(sed -n 's/^ExecStart=//p' /run/systemd/system/$2)" >/run/lvsd-trial.json ;;
 'disable --now lvsd') if [ -e fails ]; then rm fails; exit 1; fi ;;
@@ -61,6 +62,10 @@ impl Machine {
 
     pub(super) fn fail_next_start(&self) {
         fs::write(self.node.directory().join("fails"), "").unwrap();
+    }
+
+    pub(super) fn interrupt_start(&self) {
+        fs::write(self.node.directory().join("interrupts"), "").unwrap();
     }
 
     pub(super) fn set_substate(&self, substate: &str) {
