@@ -150,6 +150,10 @@ impl Draft {
             );
         }
 
+        for group in &self.groups {
+            group.note_auto_interface(&self.nodes, &mut self.notes);
+        }
+
         for service in &mut self.services {
             service.serve_fallback_here(&vips);
             if service.is_ftp_by_nat() {

@@ -15,7 +15,7 @@ use config::{check_program, replacement_risk};
 use itertools::Itertools;
 
 use super::directive::{Directive, Remark};
-use super::monitor::{Monitor, NO_OWNER, monitor};
+use super::monitor::{Monitor, NO_OWNER, TIMEOUTS, monitor};
 use crate::document::{Keys, Value};
 use review::{Finding, Findings};
 use shell_flow::Flow;
@@ -231,11 +231,16 @@ impl Programs {
         self.findings(command).iter().any(|(finding, _)| matches!(finding, Finding::Stops(_)))
     }
 
-    /// Whether a script can also time out on a healthy director. That did no harm if the script caused its failovers by a stop.
-    pub(super) fn needs_more_time(&self, command: &Command<'_>, timeout: Duration) -> bool {
-        let Some((_, text)) = self.deciding_script(command) else { return false };
+    /// The longer timeout for a script that can also time out on a healthy director. That did no harm if the script caused its failovers
+    /// by a stop. The result is as short as possible, since a test that hangs delays the failover by that time.
+    pub(super) fn longer_timeout(&self, command: &Command<'_>, timeout: Duration) -> Option<Duration> {
+        let (_, text) = self.deciding_script(command)?;
         let flow = shell_flow::follow(&text, timeout);
-        !flow.stops.is_empty() && (flow.long_sleep.is_some() || flow.has_slow_branch)
+        if flow.stops.is_empty() || (flow.long_sleep.is_none() && !flow.has_slow_branch) {
+            return None;
+        }
+        let sleep = shell_flow::total_sleep(&text).unwrap_or(Duration::MAX);
+        Some(timeout.saturating_add(sleep).min(*TIMEOUTS.end()))
     }
 
     /// Like [`Self::review`], for a monitor of a VIP that has this `timeout`.

@@ -53,12 +53,12 @@ fn the_files_of_several_directors_are_merged() {
     import("keepalived", &[("a", &a), ("b", &b)])
         .has(&["prefer = { lb1 = 150, lb2 = 100 }\n\n", "192.0.2.2/24", r#"["10.0.0.1", "10.0.0.2"]"#])
         .notes(&[
+            "a:1: vip web: its interface has another name",
             "a:9: realserver 10.0.0.1:80: b does not have it",
             "b:6: service tcp 192.0.2.1:80: `scheduler` is \"wrr\" for b, but \"rr\" at a:6; all directors now have \"rr\"",
             "b:9: realserver 10.0.0.2:80: b has it, but no director before",
             "b:11: vip mail: b has it",
-        "info: a:1: vip web: its interface has another name",
-        "info: b:1: vip web: `stickiness` is 1000 for b, but none at a:1",
+            "info: b:1: vip web: `stickiness` is 1000 for b, but none at a:1",
         ]);
     import("keepalived", &[("a", &a), ("b", &a)]).lacks("prefer").notes(&[]);
     import("keepalived", &[("a", &a)]).notes(&["a:4: priority 150: ...import the files of all directors"]);

@@ -172,20 +172,36 @@ fn a_script_that_stops_keepalived_gets_its_time_and_moves_all_vips() {
     let rest =
         "vrrp_script s {\nscript \"SCRIPT\"\n}\n".to_owned() + &instance("mail", "eth1", "198.51.100.2", "");
     let result = with_script(script, "track_script { s }", &rest);
-    result.has(&["timeout = \"60s\""]).notes(&[
+    result.has(&["timeout = \"4s\""]).notes(&[
         "info: ...each VIP has",
-        "info: ...waits for that result",
+        "info: ...waits 4s for that result",
         "info: ...now moves the VIP",
     ]);
     assert_eq!(result.file.matches("required = true").count(), 2);
+
+    let looping = script.replace("sleep 3", "for i in 1 2; do sleep 3; done");
+    with_script(&looping, "track_script { s }", &rest).has(&["timeout = \"60s\""]);
+}
+
+#[test]
+fn the_times_of_a_script_are_seconds() {
+    for (lines, expected) in [
+        ("interval 5s\ntimeout 10s", r#"interval = "5s", timeout = "10s""#),
+        ("interval 5\ntimeout 0", r#"interval = "5s", timeout = "1s""#),
+    ] {
+        let script = format!("vrrp_script s {{\nscript /bin/true\n{lines}\n}}");
+        pair("track_script { s }", &script).has(&[expected]);
+    }
 }
 
 #[test]
 fn interfaces_with_different_names_are_found_by_their_network() {
-    let [a, b] = ["ens192", "ens160"].map(|interface| instance("web", interface, "192.0.2.1", ""));
+    let [a, b] = ["ens192", "ens160"].map(|interface| instance("web", interface, "203.0.113.9", ""));
     import("keepalived", &[("a", &a), ("b", &b)])
         .has(&["interface = \"auto\""])
         .notes(&["info: ...another name"]);
+    let [c, d] = [&a, &b].map(|text| text.replace("203.0.113.9", "192.0.2.1"));
+    import("keepalived", &[("a", &c), ("b", &d)]).notes(&["has such an address"]);
     let [a, b] = [a, b].map(|text| text.replace("/24", ""));
     import("keepalived", &[("a", &a), ("b", &b)]).has(&["ens192"]).notes(&["`interface` is \"ens160\""]);
 }

@@ -9,6 +9,7 @@ use indexmap::IndexMap;
 use ipnet::IpNet;
 use itertools::Itertools;
 
+use super::Node;
 use super::merge::{self, Part};
 use super::names::Names;
 use super::service::monitors;
@@ -18,6 +19,9 @@ use crate::import::source::{Location, Notes};
 
 /// A stickiness above any difference between two priorities, so that a VIP never fails back.
 pub(in crate::import) const STICKINESS: u32 = 1000;
+
+/// The `interface` of a VIP that lvsd finds by its network.
+const AUTO: &str = "auto";
 
 /// The note on the label of an address, such as `eth0:1`.
 pub(in crate::import) const NO_LABEL: &str =
@@ -137,7 +141,7 @@ impl Group {
     }
 
     /// Chooses `"auto"` if two directors have other names for the group's only interface. lvsd then finds it by the network of an address.
-    fn unify_interfaces(&mut self, others: &mut [Address], notes: &mut Notes) {
+    fn unify_interfaces(&mut self, others: &mut [Address]) {
         let only_interface = |addresses: &[Address]| {
             addresses.iter().map(|address| address.interface.clone()).all_equal_value().ok()
         };
@@ -148,10 +152,28 @@ impl Group {
             return;
         }
         for address in self.addresses.iter_mut().chain(others) {
-            "auto".clone_into(&mut address.interface);
+            AUTO.clone_into(&mut address.interface);
+        }
+    }
+
+    /// Explains `"auto"`. Only a link in the VIP's network shows that it finds an interface on a director.
+    pub(super) fn note_auto_interface(&self, members: &[Node], notes: &mut Notes) {
+        if self.addresses.iter().all(|address| address.interface != AUTO) {
+            return;
         }
         let text = "its interface has another name on each director, so lvsd chooses the interface that has an address in the VIP's network";
-        notes.inform(&self.at, self.title(), text);
+        let is_in_network = |link| self.addresses.iter().any(|address| address.net.contains(link));
+        let mut directors = members.iter().filter(|node| !node.is_witness);
+        match directors.find(|node| !node.links.iter().any(is_in_network)) {
+            None => notes.inform(&self.at, self.title(), text),
+            Some(node) => {
+                let advice = format!(
+                    "{text}. Check that {} has such an address; otherwise give the interfaces one name, and write it as `interface`",
+                    node.name
+                );
+                notes.add(&self.at, self.title(), advice);
+            }
+        }
     }
 
     pub(super) fn score(&self, director: &str) -> i32 {
@@ -353,7 +375,7 @@ impl Part for Group {
         self.hooks = other.hooks;
         other.routing.extend(&self.routing);
         self.routing = other.routing;
-        self.unify_interfaces(&mut other.addresses, notes);
+        self.unify_interfaces(&mut other.addresses);
         merge::merge(&mut self.addresses, other.addresses, origin, notes);
     }
 

@@ -158,6 +158,11 @@ fn of_instance(line: &Directive) -> Reading {
 
 fn of_script(line: &Directive) -> Reading {
     match line.name() {
+        "timeout" if line.peek(1) == "0" => Reading::Tolerated(replaced(line, 1, "1".to_owned())),
+        // keepalived 2.2 reads whole seconds here, and ignores what follows them.
+        "interval" | "timeout" if values::is_harmless_suffix(values::leading_number(line.peek(1)).1) => {
+            number(line, 1, &(1..=MAX_NUMBER))
+        }
         "interval" | "timeout" => time(line, &(0.0..=*TIMES.end())),
         "rise" | "fall" => number(line, 1, &(1..=MAX_NUMBER)),
         "weight" => weight(line, 1),

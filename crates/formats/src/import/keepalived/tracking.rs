@@ -201,11 +201,11 @@ fn script(script: &Directive, is_required: bool, director: &Director, machine: &
         block.find(name).and_then(|setting| Some(limited(setting, setting.number()?, &COUNTS))).unwrap_or(1)
     };
     let mut timeout = timeout.unwrap_or_else(|| limited(script, interval, &TIMEOUTS));
-    if machine.programs.needs_more_time(&command, timeout) {
+    if let Some(longer) = machine.programs.longer_timeout(&command, timeout) {
         line.inform(format!(
-            "it sleeps beyond its timeout of {timeout:?}, which hid its result from keepalived; the monitor now waits for that result"
+            "it sleeps beyond its timeout of {timeout:?}, which hid its result from keepalived; the monitor now waits {longer:?} for that result"
         ));
-        timeout = *TIMEOUTS.end();
+        timeout = longer;
     }
     let pace = Pace { fall: count("fall"), rise: count("rise"), ..Pace::new(interval, timeout) };
     let monitor = required_if(pace.apply(command.monitor()), is_required);

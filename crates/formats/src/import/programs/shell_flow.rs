@@ -99,6 +99,24 @@ pub(super) fn follow(script: &str, timeout: Duration) -> Flow {
     flow
 }
 
+/// The sum of all sleeps. `None` if a loop or a variable can make them longer.
+pub(super) fn total_sleep(script: &str) -> Option<Duration> {
+    let mut total = Duration::ZERO;
+    let mut open_loops = 0_usize;
+    for token in tokens(script) {
+        match token {
+            Token::For | Token::While => open_loops += 1,
+            Token::Done => open_loops = open_loops.saturating_sub(1),
+            Token::Command { text, .. } if is_sleep(&text) => {
+                let time = sleep_time(&text).filter(|_| open_loops == 0)?;
+                total = total.saturating_add(time);
+            }
+            _ => {}
+        }
+    }
+    Some(total)
+}
+
 fn tokens(script: &str) -> Vec<Token> {
     let mut tokens = Vec::new();
     for (number, line) in (1..).zip(script.lines()).filter(|(_, line)| !line.trim_start().starts_with('#')) {
@@ -142,13 +160,13 @@ fn add_tokens(tokens: &mut Vec<Token>, line: usize, command: &str) {
     }
 }
 
+fn is_sleep(command: &str) -> bool {
+    command.split(' ').next().and_then(|path| path.rsplit('/').next()) == Some("sleep")
+}
+
 fn sleep_time(command: &str) -> Option<Duration> {
-    let (program, argument) = command.split_once(' ')?;
-    let seconds = argument
-        .trim_end_matches('s')
-        .parse()
-        .ok()
-        .filter(|_| program.rsplit('/').next() == Some("sleep"))?;
+    let (_, argument) = command.split_once(' ').filter(|_| is_sleep(command))?;
+    let seconds = argument.trim_end_matches('s').parse().ok()?;
     Duration::try_from_secs_f64(seconds).ok()
 }
 
