@@ -28,7 +28,7 @@ with_services() {
 
 start_traffic() {
     start_load 0.2
-    ip netns exec client perl scripts/guest/arp-owners eth0 192.0.2.99 192.0.2.205 "${work:?}/load" >"$work/owners" &
+    ip netns exec client perl scripts/guest/arp-owners eth0 192.0.2.99 192.0.2.205 "$work/load" >"${work:?}/owners" &
     watcher=$!
 }
 

@@ -1,7 +1,7 @@
 //! Runs programs outside the daemon's sandbox, in a process of another systemd unit.
 //!
-//! Each run has its own connection to a Unix socket that only root can open. The daemon sends a [`Request`] as one line of JSON, and gets an
-//! [`Answer`]. If the connection ends earlier, the executor kills the program. A cancelled run and the death of the daemon thus have the same
+//! Each run has its own connection to a Unix socket that only root can open. The daemon sends a `Request` as one line of JSON, and gets an
+//! `Answer`. If the connection ends earlier, the executor kills the program. A cancelled run and the death of the daemon thus have the same
 //! effect as inside the sandbox.
 
 use std::env;
