@@ -1,7 +1,7 @@
 //! Reduces a file to what keepalived makes of it, so that the readers see only valid values.
 //!
 //! keepalived logs a wrong value and continues: it ignores the line, or uses a part of it. The source is its parser in the versions 2.2.7
-//! and 2.4.3, which agree on these keywords. A build with `--enable-strict-config-checks` ignores a number with a suffix.
+//! and 2.4.3, which differ only in the times of a `vrrp_script`. A build with `--enable-strict-config-checks` ignores a number with a suffix.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
