@@ -143,17 +143,13 @@ pub(super) async fn call(socket: &Path, program: Program<'_>, timeout: Duration)
         receive::<Answer>(&mut stream).await
     };
     // The executor answers at most one `GRACE` after the timeout. The second one covers its start.
-    let end = match time::timeout(timeout + GRACE * 2, exchange).await {
+    let cause = match time::timeout(timeout + GRACE * 2, exchange).await {
         Ok(Ok(answer)) => return answer.into(),
-        Ok(Err(cause)) => {
-            let text = format!(
-                "the executor does not answer ({cause}); see `systemctl status lvsd-executor.socket`"
-            );
-            End::NotStarted(io::Error::new(shortage::kind(&cause), text))
-        }
-        Err(_) => End::TimedOut(timeout),
+        Ok(Err(cause)) => cause,
+        Err(_) => io::ErrorKind::TimedOut.into(),
     };
-    Run { end, output: Vec::new() }
+    let text = format!("the executor does not answer ({cause}); see `systemctl status 'lvsd-executor.*'`");
+    Run { end: End::NotStarted(io::Error::new(shortage::kind(&cause), text)), output: Vec::new() }
 }
 
 /// Runs the program that one connection asks for. Dropping the future kills that program.

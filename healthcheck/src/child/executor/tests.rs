@@ -77,7 +77,7 @@ async fn each_end_of_a_program_reaches_the_caller() {
 
     executor.tasks.shutdown().await;
     let end = executor.run("/bin/sh", "", LONG).await.end.to_string();
-    assert!(end.contains("systemctl status lvsd-executor.socket"), "{end}");
+    assert!(end.contains("systemctl status 'lvsd-executor.*'"), "{end}");
 }
 
 #[tokio::test]
@@ -102,4 +102,13 @@ async fn a_program_and_its_children_end_with_the_caller() {
         child = executor.number_in("child") => child,
     };
     assert!(is_gone(child).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_executor_that_does_not_start_is_no_timeout_of_the_program() {
+    let directory = tempfile::tempdir().unwrap();
+    let _socket_of_systemd = UnixListener::bind(directory.path().join("socket")).unwrap();
+    let executor = Executor { directory, tasks: JoinSet::new() };
+    let end = executor.run("/bin/sh", "", LONG).await.end.to_string();
+    assert!(end.contains("the executor does not answer (timed out)"), "{end}");
 }

@@ -88,6 +88,12 @@ pub(super) fn scripts_run_as_under_keepalived() {
     assert_eq!(servers(), started);
     assert_eq!(calls(), "", "a restart is no stop");
 
+    run("systemctl stop lvsd-executor.socket").unwrap();
+    until("systemd has started the socket again", || run("systemctl is-active lvsd-executor.socket").is_ok());
+    until("the monitors run again", || run("systemctl is-active lvsd-executor.service").is_ok() && has_vip());
+    assert_eq!(servers(), started);
+    let _ = fs::remove_file("/root/calls");
+
     // The daemon cannot see the script, so only the executor can refuse it.
     fs::set_permissions("/root/home-file", Permissions::from_mode(0o757)).unwrap();
     until("the fault has its program", || !has_vip() && calls() == "vip_fault\n");
