@@ -1,6 +1,6 @@
 //! The director that has the imported file, and leads all machines through the migration.
 
-mod reception;
+mod listener;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +20,7 @@ use super::message::{Answer, Order, Report, Step};
 use super::participant::Participant;
 use crate::cli::client::converse;
 use crate::cli::member::Machine;
-use reception::Guest;
+use listener::Follower;
 
 /// The longest step kills the other program and starts lvsd. If that fails, systemd can take 90 s for each start and each stop.
 const STEP_TIMEOUT: Duration = Duration::from_mins(6);
@@ -43,10 +43,10 @@ pub(in crate::cli::migrate) fn lead(
 
     let mut node_keys = BTreeMap::from([(name.clone(), identity.key())]);
     let runtime = threads::runtime()?;
-    let guests = runtime.block_on(reception::receive(&me.cluster, me.me()?, identity, unit, text))?;
-    node_keys.extend(guests.iter().map(|guest| (guest.name.clone(), guest.key)));
+    let followers = runtime.block_on(listener::receive(&me.cluster, me.me()?, identity, unit, text))?;
+    node_keys.extend(followers.iter().map(|follower| (follower.name.clone(), follower.key)));
 
-    let mut migration = Migration { runtime, name, me, guests, switched_owners: Vec::new() };
+    let mut migration = Migration { runtime, name, me, followers, switched_owners: Vec::new() };
     let result = migration.run(socket, unit, node_keys);
     migration.finish(&result);
     println!("{}", result?);
@@ -57,17 +57,17 @@ pub(in crate::cli::migrate) fn lead(
 fn check_failover(cluster: &Cluster) -> anyhow::Result<()> {
     ensure!(
         cluster.nodes.len() > 2 || cluster.tie_break.is_some() || cluster.policy == NoQuorumPolicy::Ignore,
-        "two machines cannot fail over without a third vote; repeat the import with --gateway ADDRESS, or with --witness NAME=ADDRESS"
+        "two machines cannot fail over without a third vote; repeat the import with --gateway auto, or with --witness NAME=ADDRESS"
     );
     Ok(())
 }
 
 struct Migration<'a> {
-    /// Drives the streams to the guests. The steps of this machine start runtimes of their own.
+    /// Drives the streams to the followers. The steps of this machine start runtimes of their own.
     runtime: Runtime,
     name: String,
     me: Participant<'a>,
-    guests: Vec<Guest>,
+    followers: Vec<Follower>,
     /// The owners of VIPs that have got the order to start lvsd.
     switched_owners: Vec<String>,
 }
@@ -148,20 +148,22 @@ impl Migration<'_> {
     /// Has these machines take a step at the same time. Returns those that have a VIP.
     fn take(&mut self, step: &Step, names: &[String]) -> anyhow::Result<Vec<String>> {
         let order = Order::Step(step.clone());
-        let mut guests: Vec<_> = self.guests.iter_mut().filter(|guest| names.contains(&guest.name)).collect();
-        for guest in &mut guests {
-            // The missing answer shows that a guest has left. The others still get the order, which can be `Undo`.
-            let _ = self.runtime.block_on(guest.channel.send(&order));
+        let mut followers: Vec<_> =
+            self.followers.iter_mut().filter(|follower| names.contains(&follower.name)).collect();
+        for follower in &mut followers {
+            // The missing answer shows that a follower has left. The others still get the order, which can be `Undo`.
+            let _ = self.runtime.block_on(follower.channel.send(&order));
         }
 
         let mut results = Vec::new();
         if names.contains(&self.name) {
             results.push((self.name.clone(), self.me.take(step)));
         }
-        for guest in guests {
-            let answer = self.runtime.block_on(guest.channel.receive::<Answer<Report>>(STEP_TIMEOUT));
+        for follower in followers {
+            let answer = self.runtime.block_on(follower.channel.receive::<Answer<Report>>(STEP_TIMEOUT));
             let answer = answer.context("the command there has ended or hangs");
-            results.push((guest.name.clone(), answer.and_then(|answer| answer.map_err(reception::reported))));
+            results
+                .push((follower.name.clone(), answer.and_then(|answer| answer.map_err(listener::reported))));
         }
 
         let mut owners = Vec::new();
@@ -179,9 +181,9 @@ impl Migration<'_> {
 
     fn finish(&mut self, result: &anyhow::Result<String>) {
         let order = Order::Finish(result.as_ref().cloned().map_err(|error| format!("{error:#}")));
-        for guest in &mut self.guests {
-            // A guest that has left needs no result.
-            let _ = self.runtime.block_on(guest.channel.send(&order));
+        for follower in &mut self.followers {
+            // A follower that has left needs no result.
+            let _ = self.runtime.block_on(follower.channel.send(&order));
         }
     }
 }

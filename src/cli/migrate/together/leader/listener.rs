@@ -22,7 +22,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_CONNECTIONS: usize = 64;
 
 /// A machine that has the file, and has found that it can do its part.
-pub(super) struct Guest {
+pub(super) struct Follower {
     pub(super) name: String,
     pub(super) key: [u8; 32],
     pub(super) channel: Channel,
@@ -35,7 +35,7 @@ struct Invitation {
     holder: OnceLock<[u8; 32]>,
 }
 
-struct Reception {
+struct Acceptor {
     identity: Identity,
     invitations: Vec<Invitation>,
     text: Vec<u8>,
@@ -48,7 +48,7 @@ pub(super) async fn receive(
     identity: Identity,
     unit: &str,
     text: Vec<u8>,
-) -> anyhow::Result<Vec<Guest>> {
+) -> anyhow::Result<Vec<Follower>> {
     let address = SocketAddr::new(*me.links.first().context("this node has no link")?, cluster.port);
     let listener = TcpListener::bind(address)
         .await
@@ -69,19 +69,19 @@ pub(super) async fn receive(
     );
 
     let expected = invitations.len();
-    let reception = Arc::new(Reception { identity, invitations, text });
+    let acceptor = Arc::new(Acceptor { identity, invitations, text });
     let deadline = Instant::now() + Duration::from_mins(LIFETIME_MINUTES);
     let mut arrivals = JoinSet::new();
-    let mut guests = BTreeMap::new();
-    while guests.len() < expected {
+    let mut followers = BTreeMap::new();
+    while followers.len() < expected {
         tokio::select! {
             Ok((stream, _)) = listener.accept(), if arrivals.len() < MAX_CONNECTIONS => {
-                arrivals.spawn(Arc::clone(&reception).admit(stream));
+                arrivals.spawn(Arc::clone(&acceptor).admit(stream));
             }
             Some(arrival) = arrivals.join_next() => match arrival? {
-                Ok(Some(guest)) => {
-                    println!("{} is ready.", guest.name);
-                    guests.insert(guest.name.clone(), guest);
+                Ok(Some(follower)) => {
+                    println!("{} is ready.", follower.name);
+                    followers.insert(follower.name.clone(), follower);
                 }
                 Ok(None) => {}
                 Err(error) => eprintln!("{error:#}\nCorrect this, and repeat the command there."),
@@ -89,7 +89,7 @@ pub(super) async fn receive(
             () = sleep_until(deadline) => bail!("the tokens have expired, and nothing was changed; repeat this command"),
         }
     }
-    Ok(guests.into_values().collect())
+    Ok(followers.into_values().collect())
 }
 
 impl Invitation {
@@ -105,29 +105,29 @@ impl Invitation {
     }
 }
 
-impl Reception {
+impl Acceptor {
     /// Gives a machine the file, and waits for the result of its checks. `None` for a machine without its token, which learns the reason itself.
-    async fn admit(self: Arc<Self>, stream: TcpStream) -> anyhow::Result<Option<Guest>> {
-        let Ok(Some((mut guest, role))) = timeout(HELLO_TIMEOUT, self.identify(stream)).await else {
+    async fn admit(self: Arc<Self>, stream: TcpStream) -> anyhow::Result<Option<Follower>> {
+        let Ok(Some((mut follower, role))) = timeout(HELLO_TIMEOUT, self.identify(stream)).await else {
             return Ok(None);
         };
         let reduced = if role == Role::Witness { reduce_for_witness(&self.text) } else { None };
         let exchange = async {
-            guest.channel.send(&Answer::Ok(())).await?;
-            guest.channel.send_file(reduced.as_ref().unwrap_or(&self.text)).await?;
-            guest.channel.receive::<Answer<()>>(WAIT).await?.map_err(reported)
+            follower.channel.send(&Answer::Ok(())).await?;
+            follower.channel.send_file(reduced.as_ref().unwrap_or(&self.text)).await?;
+            follower.channel.receive::<Answer<()>>(WAIT).await?.map_err(reported)
         };
         let result = exchange.await;
-        result.with_context(|| format!("{} is not ready", guest.name))?;
-        Ok(Some(guest))
+        result.with_context(|| format!("{} is not ready", follower.name))?;
+        Ok(Some(follower))
     }
 
-    async fn identify(&self, stream: TcpStream) -> Option<(Guest, Role)> {
+    async fn identify(&self, stream: TcpStream) -> Option<(Follower, Role)> {
         let (stream, key) = JoinStream::accept_as(stream, &self.identity).await?;
         let mut channel = Channel::new(stream);
         let hello: Hello = channel.receive(HELLO_TIMEOUT).await.ok()?;
         match self.node_of(&hello, key) {
-            Ok(node) => Some((Guest { name: hello.name, key, channel }, node.role)),
+            Ok(node) => Some((Follower { name: hello.name, key, channel }, node.role)),
             Err(error) => {
                 let _ = channel.answer::<()>(Err(&error)).await;
                 None
