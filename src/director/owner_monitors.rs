@@ -95,7 +95,7 @@ fn limits(vip: &Vip, Monitor { pace, timeout, .. }: &Monitor) -> Limits {
     let rise = pace.down_interval + pace.fast_interval * (pace.rise.get() - 1);
     Limits {
         start: tolerance + rise + *timeout,
-        hook: vip.on_acquire.as_ref().map_or(Duration::ZERO, |program| program.timeout),
+        hook: vip.on_acquire.iter().map(|program| program.timeout).max().unwrap_or(Duration::ZERO),
         failure_timeout: vip.failure_timeout,
     }
 }

@@ -12,6 +12,7 @@ use std::future::pending;
 use std::time::Instant;
 
 use failover::{Reachabilities, Reachability, VipId};
+use futures_util::future::join_all;
 use healthcheck::child::{self, End, Program, executor};
 use healthcheck::passwords::redact_arguments;
 use tokio::sync::oneshot;
@@ -47,9 +48,9 @@ struct VipState {
     failure: Option<String>,
 }
 
-/// The running program of a VIP.
+/// What runs for a VIP.
 enum Job {
-    /// Any program but `verify` and `on_acquire` with `retry`. Such a program runs to its end.
+    /// The programs of this key, which run to their end. `verify` and `on_acquire` with `retry` are no hooks.
     Hook(&'static str),
     Assignment {
         step: Step,
@@ -68,8 +69,8 @@ impl VipPrograms {
         Self { vips: BTreeMap::new(), running: JoinSet::new(), faults }
     }
 
-    /// Starts the programs of VIPs whose occasion has changed, and of all VIPs at start-up. Each VIP runs one program at a time. A failed
-    /// program is retried when the VIP's configuration changes.
+    /// Starts the programs of VIPs whose occasion has changed, and of all VIPs at start-up. Each VIP has one job at a time. A failed
+    /// hook is retried when the VIP's configuration changes.
     pub(super) fn update(&mut self, configured: &[Vip], situation: Situation<'_>) {
         for vip in configured {
             let state = self.vips.entry(vip.name.clone()).or_insert_with(|| VipState::new(vip));
@@ -102,11 +103,12 @@ impl VipPrograms {
                 // A reload can add `retry` to a program that has already run.
                 state.assignment = AssignmentState::default();
             }
-            if let Some(program) = occasion.program(&state.vip).cloned() {
+            let programs = occasion.programs(&state.vip).to_vec();
+            if !programs.is_empty() {
                 state.job = Some(Job::Hook(occasion.key()));
                 let name = name.clone();
                 let environment = occasion.environment(&state.vip);
-                self.running.spawn(async move { (name, Some(run(&program, &environment).await)) });
+                self.running.spawn(async move { (name, Some(run_all(&programs, &environment).await)) });
             }
         }
 
@@ -127,7 +129,7 @@ impl VipPrograms {
             }
             let Some(step) = state.assignment.take_due(now) else { continue };
             let program = match step {
-                Step::Request => state.vip.on_acquire.clone(),
+                Step::Request => state.vip.on_acquire.first().cloned(),
                 Step::Verify => state.vip.verify.as_ref().map(|verify| verify.program.clone()),
             };
             let Some(program) = program else { continue };
@@ -286,10 +288,23 @@ impl VipState {
 
 /// Starts the executor if the stop of the daemon can need it.
 fn prepare_executor(vip: &Vip) {
-    let mut programs = vip.on_release.iter().chain(vip.on_fault.program()).chain(vip.on_stop.program());
+    let mut programs = vip.on_release.iter().chain(vip.on_fault.programs()).chain(vip.on_stop.programs());
     if programs.any(|program| !program.sandbox) {
         tokio::spawn(executor::activate());
     }
+}
+
+/// Runs programs at the same time, so that a stopping daemon waits no longer for several programs than for one.
+async fn run_all(programs: &[VipProgram], environment: &[(String, String)]) -> Result<(), Failure> {
+    let results = join_all(programs.iter().map(|program| run(program, environment))).await;
+    for (VipProgram { program, .. }, result) in programs.iter().zip(results) {
+        let Err(mut failure) = result else { continue };
+        if programs.len() > 1 {
+            failure.why = format!("{} ({})", failure.why, program.path.display());
+        }
+        return Err(failure);
+    }
+    Ok(())
 }
 
 async fn run(

@@ -175,10 +175,10 @@ impl Config {
 fn vip_for_witness(vip: Vip) -> Vip {
     Vip {
         snat: Vec::new(),
-        on_acquire: None,
+        on_acquire: Vec::new(),
         retry: false,
         verify: None,
-        on_release: None,
+        on_release: Vec::new(),
         on_fault: VipHook::AsRelease,
         on_stop: VipHook::AsRelease,
         routes: Vec::new(),

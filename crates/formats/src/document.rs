@@ -79,6 +79,12 @@ impl Value {
         items.into_iter().map(|item| item.to_string()).collect()
     }
 
+    /// Builds a list, unless there is only one value. `None` without values.
+    pub(crate) fn one_or_many(values: impl IntoIterator<Item = impl Into<Self>>) -> Option<Self> {
+        let mut values: Vec<Self> = values.into_iter().map(Into::into).collect();
+        if values.len() > 1 { Some(Self::List(values)) } else { values.pop() }
+    }
+
     fn to_toml(&self) -> toml_edit::Value {
         match self {
             Self::Text(text) => string(text),

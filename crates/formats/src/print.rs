@@ -179,6 +179,7 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         return keys.with_some("monitor", list(vip_monitors));
     }
 
+    let on_acquire = on_acquire.iter().map(|program| hook(program).with_some("retry", retry.then_some(true)));
     let prefer: Keys = prefer.iter().map(|(node, score)| (node.as_str(), *score)).collect();
     let keys = match with {
         Some(leader) => keys.with("with", leader.as_str()),
@@ -189,15 +190,12 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
     keys.with_some("monitor", list(vip_monitors))
         .with("migration_threshold", *migration_threshold)
         .with("failure_timeout", *failure_timeout)
-        .with_some(
-            "on_acquire",
-            on_acquire.as_ref().map(|program| hook(program).with_some("retry", retry.then_some(true))),
-        )
+        .with_some("on_acquire", Value::one_or_many(on_acquire))
         .with_some(
             "verify",
             verify.as_ref().map(|verify| hook(&verify.program).with("interval", verify.interval)),
         )
-        .with_some("on_release", on_release.as_ref().map(hook))
+        .with_some("on_release", Value::one_or_many(on_release.iter().map(hook)))
         .with_some("on_fault", optional_hook(on_fault))
         .with_some("on_stop", optional_hook(on_stop))
 }
@@ -209,8 +207,9 @@ fn hook(VipProgram { program, sandbox, timeout }: &VipProgram) -> Keys {
 fn optional_hook(value: &VipHook) -> Option<Value> {
     match value {
         VipHook::AsRelease => None,
-        VipHook::Nothing => Some("none".into()),
-        VipHook::Run(program) => Some(hook(program).into()),
+        VipHook::Run(programs) => {
+            Value::one_or_many(programs.iter().map(hook)).or_else(|| Some("none".into()))
+        }
     }
 }
 

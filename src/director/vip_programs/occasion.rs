@@ -1,4 +1,4 @@
-//! Which program of a VIP is due. The occasions correspond to the states of keepalived: MASTER, BACKUP, FAULT and STOP.
+//! Which programs of a VIP are due. The occasions correspond to the states of keepalived: MASTER, BACKUP, FAULT and STOP.
 
 use failover::VipId;
 
@@ -47,12 +47,12 @@ impl Occasion {
         }
     }
 
-    pub(super) const fn program(self, vip: &Vip) -> Option<&VipProgram> {
+    pub(super) fn programs(self, vip: &Vip) -> &[VipProgram] {
         match self {
-            Self::Acquired => vip.on_acquire.as_ref(),
-            Self::Released => vip.on_release.as_ref(),
-            Self::Fault => vip.on_fault.program(),
-            Self::Stop => vip.on_stop.program(),
+            Self::Acquired => &vip.on_acquire,
+            Self::Released => &vip.on_release,
+            Self::Fault => vip.on_fault.programs(),
+            Self::Stop => vip.on_stop.programs(),
         }
     }
 

@@ -87,10 +87,10 @@ async fn a_fault_and_a_stop_are_releases_unless_the_file_has_their_keys() {
     let faulty = Situation { faulty: &web, ..backup };
     let stopped = Situation { stopped: &web, ..faulty };
     let mut vips = vips(Path::new("/dev/null"));
-    let program = VipHook::Run(vips[0].on_acquire.clone().unwrap());
+    let program = VipHook::Run(vips[0].on_acquire.clone());
     let table = [
         (VipHook::AsRelease, "on_acquire on_release - on_acquire on_release"),
-        (VipHook::Nothing, "on_acquire - on_release on_acquire -"),
+        (VipHook::Run(Vec::new()), "on_acquire - on_release on_acquire -"),
         (program, "on_acquire on_fault on_release on_acquire on_stop"),
     ];
     for (hook, expected) in table {
@@ -109,4 +109,23 @@ async fn a_fault_and_a_stop_are_releases_unless_the_file_has_their_keys() {
         }
         assert_eq!(keys.join(" "), expected);
     }
+}
+
+#[tokio::test]
+async fn the_programs_of_a_list_run_at_the_same_time_also_if_one_fails() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::set_permissions(directory.path(), Permissions::from_mode(0o777)).unwrap();
+    let results = directory.path().join("results");
+    let mut vips = vips(&results);
+    // The first program ends only after the last one has begun.
+    let mut waiting = vips[0].on_release[0].clone();
+    waiting.program.arguments[1] = "until [ -e \"$0\" ]; do sleep 0.01; done; echo last >>\"$0\"".to_owned();
+    vips[0].on_release.insert(0, waiting);
+    let mut programs = VipPrograms::new(Faults::new(Events::default()));
+
+    programs.update(&vips, Situation::default());
+    programs.next_end().await;
+    let text = fs::read_to_string(&results).unwrap();
+    assert!(text.contains("vip_released web") && text.contains("last"), "{text}");
+    assert_eq!(programs.faults.all()[0].reason, "`on_release` failed: exit status 3 (/bin/sh)");
 }

@@ -114,6 +114,13 @@ pub fn keys_after_0_4(bytes: &[u8]) -> BTreeSet<&'static str> {
         match value {
             DeValue::Table(table) => {
                 found.extend(KEYS.into_iter().filter(|key| table.contains_key(*key)));
+                for (key, list) in
+                    [("on_acquire", "on_acquire = [...]"), ("on_release", "on_release = [...]")]
+                {
+                    if table.get(key).is_some_and(|value| value.get_ref().is_array()) {
+                        found.insert(list);
+                    }
+                }
                 values.extend(table.values().map(Spanned::get_ref));
             }
             DeValue::Array(array) => values.extend(array.iter().map(Spanned::get_ref)),

@@ -19,7 +19,8 @@ use super::nat::{self, Snat};
 use super::node::{ClusterContext, Node};
 use crate::diagnostic::{Diagnostic, Place, Span};
 use crate::reading::name::{Interface, Name};
-use crate::reading::section::{At, Schema, Section, Unique, check_all, collect_all, read};
+use crate::reading::program::Program;
+use crate::reading::section::{At, Schema, Section, Unique, check_all, collect_all, one_or_many, read};
 use crate::reading::value::{self, MAX_DURATION, wrong_type};
 use crate::report::{Fault, Reported, quoted};
 use routed::{RoutedVip, routed_vip};
@@ -95,13 +96,13 @@ pub struct Vip {
     pub with: Option<Name>,
     /// Source NAT rules for traffic that the owner sends from an address of the VIP.
     pub snat: Vec<Snat>,
-    /// The program to run when this director has acquired the VIP.
-    pub on_acquire: Option<VipProgram>,
+    /// The programs to run when this director has acquired the VIP. With `retry`, there is exactly one.
+    pub on_acquire: Vec<VipProgram>,
     /// Whether `on_acquire` requests an assignment at a provider, and is repeated until it succeeds.
     pub retry: bool,
     pub verify: Option<Verification>,
-    /// The program to run when this director has released the VIP.
-    pub on_release: Option<VipProgram>,
+    /// The programs to run when this director has released the VIP.
+    pub on_release: Vec<VipProgram>,
     /// What to run when this director cannot own the VIP.
     pub on_fault: VipHook,
     /// What to run when the daemon stops.
@@ -145,7 +146,10 @@ impl Vip {
 
     /// Warns about monitors that would have to pass on directors where `on_release` has stopped their program.
     pub(crate) fn stopped_program_warning(&self) -> Option<Diagnostic> {
-        let release = &self.on_release.as_ref()?.program;
+        self.on_release.iter().find_map(|release| self.warning_about_release(&release.program))
+    }
+
+    fn warning_about_release(&self, release: &Program) -> Option<Diagnostic> {
         let has_argument = |word: &str| release.arguments.iter().any(|argument| argument == word);
         if !has_argument("stop") || self.monitors.iter().any(|entry| entry.owner_only) {
             return None;
@@ -357,7 +361,8 @@ fn interface(value: &DeValue<'_>) -> Result<Interface, Fault> {
 fn new_keys(section: &Section<'_>) -> Vec<&'static str> {
     let mut keys = vec!["routes", "rules", "verify", "arp_probe", "redundancy_timeout"];
     keys.retain(|key| section.key_span(key).is_some());
-    if section.get("on_acquire").is_some_and(|program| program.get_ref().get("retry").is_some()) {
+    let on_acquire = section.get("on_acquire").map_or_default(one_or_many);
+    if on_acquire.iter().any(|program| program.get_ref().get("retry").is_some()) {
         keys.push("retry");
     }
     keys

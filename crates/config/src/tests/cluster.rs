@@ -598,6 +598,9 @@ fn wrong_routes_rules_and_assignments_are_explained() {
         ("rules = [{ from = '192.0.2.80', table = 'uplink' }]", "names of tables"),
         ("rules = [{ from = '192.0.2.80', to = '::/0', table = 9 }]", "different address families"),
         ("on_acquire = { run = '/bin/true', timeout = '5m' }", "too long"),
+        ("on_acquire = [{ run = '/bin/true', retry = true }, { run = '/bin/true' }]", "would also repeat"),
+        ("on_release = [{ run = '/bin/true' }, { run = '/bin/true', timeout = '5m' }]", "too long"),
+        ("on_stop = ['/bin/true', 'stop']", "write on_stop = { run ="),
         ("on_acquire = { run = '/bin/true' }\nverify = { run = '/bin/true' }", "add retry = true"),
     ] {
         let text = format!(

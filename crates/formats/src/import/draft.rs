@@ -124,7 +124,7 @@ impl Draft {
             }
             (2, None) if self.ping_hosts.is_empty() => {
                 let advice = "they need a third vote. If either fails, even the backup, the other one has no majority and releases its \
-                              VIPs: add --gateway ADDRESS of the router, or --witness NAME=ADDRESS";
+                              VIPs: add --gateway with auto or the address of the router, or --witness NAME=ADDRESS";
                 notes.add(first, "two nodes", advice);
             }
             (_, Some(gateway)) => {

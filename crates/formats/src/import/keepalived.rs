@@ -71,6 +71,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     let mut priorities = scripts::Priorities::new();
     for director in &directors {
         let settings = globals(director, draft);
+        note_firewall_rules(director);
         draft.add_services(&director.origin, virtual_server::read(director, machine)?);
         vrrp::read(director, machine, &mut priorities, draft)?;
 
@@ -111,6 +112,19 @@ fn globals(director: &Director, draft: &mut Draft) -> Keys {
     host.extend(&draft.host);
     draft.host = host;
     added
+}
+
+/// Notes the rules that `lvsd migrate` does not delete: those in named chains of iptables, or in another table of nftables.
+fn note_firewall_rules(director: &Director) {
+    for (name, harmless) in [("nftables", "keepalived"), ("vrrp_iptables", "")] {
+        let place = director.peek_global(name).map_or("", |line| line.peek(1));
+        if place.is_empty() || place == harmless {
+            continue;
+        }
+        if let Some(line) = director.global(name) {
+            line.leave_out("keepalived's rules there can still drop packets for the VIPs after the migration: delete them then");
+        }
+    }
 }
 
 /// Reads all lines with `lvs_timeouts`. The timeout 0 keeps the kernel's value.

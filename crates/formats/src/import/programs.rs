@@ -398,10 +398,24 @@ impl Programs {
         false
     }
 
-    /// Sets a program of a VIP, such as `on_acquire`.
-    pub(super) fn set_hook(&self, keys: &mut Keys, key: &str, directive: &Directive, command: &Command<'_>) {
-        if self.accepts(directive, command, || format!("{key} = {}", command.hook())) {
-            keys.set(key, command.hook());
+    /// Adds a command to the programs of a VIP's key, such as `on_acquire`.
+    pub(super) fn add_hook(&self, keys: &mut Keys, key: &str, directive: &Directive, command: &Command<'_>) {
+        let later = || {
+            let hook = command.hook();
+            if keys.has(key) { format!("{hook} to a list in `{key}`") } else { format!("{key} = {hook}") }
+        };
+        if !self.accepts(directive, command, later) {
+            return;
         }
+        let mut hooks = match keys.get(key) {
+            Some(Value::List(hooks)) => hooks.clone(),
+            Some(hook @ Value::Table(_)) => vec![hook.clone()],
+            // The command replaces "none".
+            _ => Vec::new(),
+        };
+        if !hooks.contains(&command.hook()) {
+            hooks.push(command.hook());
+        }
+        keys.set_if_some(key, Value::one_or_many(hooks));
     }
 }

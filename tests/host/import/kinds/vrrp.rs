@@ -202,8 +202,11 @@ fn interfaces_with_different_names_are_found_by_their_network() {
         .notes(&["info: ...another name"]);
     let [c, d] = [&a, &b].map(|text| text.replace("203.0.113.9", "192.0.2.1"));
     import("keepalived", &[("a", &c), ("b", &d)]).notes(&["has such an address"]);
-    let [a, b] = [a, b].map(|text| text.replace("/24", ""));
-    import("keepalived", &[("a", &a), ("b", &b)]).has(&["ens192"]).notes(&["`interface` is \"ens160\""]);
+    let [a, b, c, d] = [a, b, c, d].map(|text| text.replace("/24", ""));
+    import("keepalived", &[("a", &a), ("b", &b)])
+        .has(&["interface = \"auto\""])
+        .notes(&["info: ...another name"]);
+    import("keepalived", &[("a", &c), ("b", &d)]).notes(&["has such an address"]);
 }
 
 #[test]
@@ -217,8 +220,34 @@ fn each_state_keeps_its_script() {
         .lacks("on_release")
         .notes(&[]);
     pair("notify_fault /bin/true\nvirtual_routes { blackhole 10.9.0.0/16 }", "")
-        .has(&["on_release"])
-        .notes(&["cannot express this", "not in `on_fault`"]);
+        .has(&["on_release = {", "on_fault = [\n { run = \"/bin/true\"", "},\n { run = \"/bin/sh\""])
+        .notes(&["cannot express this"]);
+}
+
+#[test]
+fn all_scripts_of_a_state_are_kept() {
+    pair("notify_master /bin/true\nnotify /bin/echo", "")
+        .has(&[
+            "on_acquire = [\n { run = \"/bin/true\"",
+            "},\n { run = \"/bin/echo\"",
+            "on_release = { run = \"/bin/echo\"",
+        ])
+        .notes(&[]);
+    pair("notify_master /bin/true", "vrrp_sync_group g {\ngroup { web }\nnotify_master /bin/echo\n}")
+        .has(&["on_acquire = [\n { run = \"/bin/echo\"", "},\n { run = \"/bin/true\""])
+        .notes(&[]);
+    pair("notify_master /bin/true\nnotify_backup /bin/true\nvirtual_routes { blackhole 10.9.0.0/16 }", "")
+        .has(&["on_release = [", "on_fault = { run = \"/bin/sh\"", "on_stop = { run = \"/bin/sh\""])
+        .notes(&["cannot express this", "at the same time"]);
+    pair("notify_master /bin/true\nnotify_backup /bin/true\nnotify_fault /bin/true\nnotify_stop /bin/true\nnotify /nowhere", "")
+        .notes(&["to a list in `on_acquire`", "`on_fault`", "`on_release`", "`on_stop`"]);
+}
+
+#[test]
+fn firewall_rules_that_outlive_the_migration_are_named() {
+    pair("", "global_defs {\nnftables\nvrrp_iptables\n}").notes(&[]);
+    pair("", "global_defs {\nnftables own\nvrrp_iptables INPUT\n}")
+        .notes(&["nftables own: ...delete them", "INPUT: ...delete them"]);
 }
 
 #[test]
@@ -236,6 +265,10 @@ fn the_gateway_becomes_the_witness_of_a_pair() {
     import_files("keepalived", &[("f", text.as_bytes())], &options)
         .has(&[r#"tie_break = { gateway = "192.0.2.254" }"#])
         .notes(&["info: f: two nodes: the gateway 192.0.2.254 is their witness"]);
+
+    let options = [&NODES[..4], &["--gateway", "auto"]].concat();
+    import_files("keepalived", &[("f", text.as_bytes())], &options)
+        .fails(&["--gateway auto: this machine has no address of a --node"]);
 }
 
 #[test]

@@ -205,5 +205,6 @@ fn new_keys_are_found_in_each_notation() {
     for file in files {
         assert_eq!(keys_after_0_4(file.as_bytes()), ["synced_only"].into(), "{file}");
     }
+    assert_eq!(keys_after_0_4(b"[[vip]]\non_acquire = {}\non_release = [{}]"), ["on_release = [...]"].into());
     assert_eq!(keys_after_0_4(b"[[vip]]\nname = 'synced_only' # start_with_stored_version"), [].into());
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::diagnostic::Span;
 use crate::reading::program::{Program, program, sandbox};
-use crate::reading::section::{Schema, Section};
+use crate::reading::section::{Schema, Section, collect_all, one_or_many};
 use crate::reading::value;
 use crate::report::Reported;
 use crate::tables::node::ClusterContext;
@@ -60,16 +60,16 @@ pub struct VipProgram {
 pub enum VipHook {
     /// The key is absent, so its occasion is an ordinary release.
     AsRelease,
-    Nothing,
-    Run(VipProgram),
+    /// `"none"` is the empty list.
+    Run(Vec<VipProgram>),
 }
 
 impl VipHook {
     #[must_use]
-    pub const fn program(&self) -> Option<&VipProgram> {
+    pub fn programs(&self) -> &[VipProgram] {
         match self {
-            Self::Run(program) => Some(program),
-            Self::AsRelease | Self::Nothing => None,
+            Self::Run(programs) => programs,
+            Self::AsRelease => &[],
         }
     }
 }
@@ -82,22 +82,22 @@ pub struct Verification {
 }
 
 pub(super) struct Programs {
-    pub(super) on_acquire: Option<VipProgram>,
+    pub(super) on_acquire: Vec<VipProgram>,
     pub(super) retry: bool,
     pub(super) verify: Option<Verification>,
-    pub(super) on_release: Option<VipProgram>,
+    pub(super) on_release: Vec<VipProgram>,
     pub(super) on_fault: VipHook,
     pub(super) on_stop: VipHook,
 }
 
 pub(super) fn programs(section: &Section<'_>, cluster: &ClusterContext) -> Result<Programs, Reported> {
     let on_acquire = on_acquire(section, cluster);
-    let on_release = on_release(section, cluster);
+    let on_release = list(section, &ON_RELEASE, cluster);
     let on_fault = hook(section, &ON_FAULT, cluster);
     let on_stop = hook(section, &ON_STOP, cluster);
     let verify = verification(section, cluster);
 
-    let OnAcquire { program: on_acquire, retry } = on_acquire?;
+    let OnAcquire { programs: on_acquire, retry } = on_acquire?;
     let verify = verify?;
     if verify.is_some() && !retry {
         let what = "`verify` tests an assignment that `on_acquire` can request again";
@@ -115,26 +115,27 @@ pub(super) fn programs(section: &Section<'_>, cluster: &ClusterContext) -> Resul
 }
 
 struct OnAcquire {
-    program: Option<VipProgram>,
+    programs: Vec<VipProgram>,
     retry: bool,
 }
 
 fn on_acquire(section: &Section<'_>, cluster: &ClusterContext) -> Result<OnAcquire, Reported> {
-    let Some(table) = table(section, "on_acquire", &ON_ACQUIRE, cluster)? else {
-        return Ok(OnAcquire { program: None, retry: false });
-    };
-    let retry = table.optional("retry", value::boolean)?.unwrap_or_default();
-    let program = if retry {
-        with_timeout(&table, DEFAULT_ASSIGNMENT_TIMEOUT, MAX_ASSIGNMENT_TIMEOUT)?
-    } else {
-        with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT)?
-    };
-    Ok(OnAcquire { program: Some(program), retry })
-}
-
-fn on_release(section: &Section<'_>, cluster: &ClusterContext) -> Result<Option<VipProgram>, Reported> {
-    let Some(table) = table(section, "on_release", &ON_RELEASE, cluster)? else { return Ok(None) };
-    with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT).map(Some)
+    let tables = tables(section, &ON_ACQUIRE, cluster)?;
+    let mut retry = false;
+    let programs = collect_all(tables.iter().map(|table| {
+        if !table.optional("retry", value::boolean)?.unwrap_or_default() {
+            return with_timeout(table, DEFAULT_TIMEOUT, MAX_TIMEOUT);
+        }
+        if tables.len() > 1 {
+            let what = "`retry` would also repeat the other programs of `on_acquire`";
+            let help =
+                "write only the program with `retry`, and let it call the others when it has the assignment";
+            return Err(table.problems.add(table.key_or_table_span("retry"), what, help));
+        }
+        retry = true;
+        with_timeout(table, DEFAULT_ASSIGNMENT_TIMEOUT, MAX_ASSIGNMENT_TIMEOUT)
+    }))?;
+    Ok(OnAcquire { programs, retry })
 }
 
 fn hook(
@@ -145,21 +146,34 @@ fn hook(
     let key = schema.title;
     if section.raw_text(key) == Some("none") {
         check_cluster(section, key, section.key_or_table_span(key), cluster)?;
-        return Ok(VipHook::Nothing);
+        return Ok(VipHook::Run(Vec::new()));
     }
-    let Some(table) = table(section, key, schema, cluster)? else { return Ok(VipHook::AsRelease) };
-    with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT).map(VipHook::Run)
+    let programs = list(section, schema, cluster)?;
+    Ok(if section.get(key).is_some() { VipHook::Run(programs) } else { VipHook::AsRelease })
 }
 
-fn table<'a>(
-    section: &Section<'a>,
-    key: &'static str,
+fn list(
+    section: &Section<'_>,
     schema: &'static Schema,
     cluster: &ClusterContext,
-) -> Result<Option<Section<'a>>, Reported> {
-    let Some(table) = section.table(key, schema)? else { return Ok(None) };
-    check_cluster(section, key, table.span, cluster)?;
-    Ok(Some(table))
+) -> Result<Vec<VipProgram>, Reported> {
+    let tables = tables(section, schema, cluster)?;
+    collect_all(tables.iter().map(|table| with_timeout(table, DEFAULT_TIMEOUT, MAX_TIMEOUT)))
+}
+
+/// Opens the table, or the list of tables, whose key is the title of `schema`.
+fn tables<'a>(
+    section: &Section<'a>,
+    schema: &'static Schema,
+    cluster: &ClusterContext,
+) -> Result<Vec<Section<'a>>, Reported> {
+    let key = schema.title;
+    let Some(value) = section.get(key) else {
+        return section.not_misspelt(key).map(|()| Vec::new());
+    };
+    let tables = collect_all(one_or_many(value).iter().map(|value| section.open(schema, value)))?;
+    check_cluster(section, key, value.span().into(), cluster)?;
+    Ok(tables)
 }
 
 fn check_cluster(
@@ -183,7 +197,8 @@ fn with_timeout(table: &Section<'_>, default: Duration, max: &'static str) -> Re
 }
 
 fn verification(section: &Section<'_>, cluster: &ClusterContext) -> Result<Option<Verification>, Reported> {
-    let Some(table) = table(section, "verify", &VERIFY, cluster)? else { return Ok(None) };
+    let Some(table) = section.table("verify", &VERIFY)? else { return Ok(None) };
+    check_cluster(section, "verify", table.span, cluster)?;
     let program = with_timeout(&table, DEFAULT_TIMEOUT, MAX_ASSIGNMENT_TIMEOUT);
     let interval = table.optional("interval", value::duration_between("1s", "24h"));
     Ok(Some(Verification { program: program?, interval: interval?.unwrap_or(DEFAULT_VERIFY_INTERVAL) }))

@@ -146,9 +146,7 @@ impl Group {
             addresses.iter().map(|address| address.interface.clone()).all_equal_value().ok()
         };
         let Some((own, other)) = only_interface(&self.addresses).zip(only_interface(others)) else { return };
-        let has_network =
-            self.addresses.iter().any(|address| address.net.prefix_len() < address.net.max_prefix_len());
-        if own == other || !has_network {
+        if own == other {
             return;
         }
         for address in self.addresses.iter_mut().chain(others) {
@@ -162,10 +160,15 @@ impl Group {
             return;
         }
         let text = "its interface has another name on each director, so lvsd chooses the interface that has an address in the VIP's network";
-        let is_in_network = |link| self.addresses.iter().any(|address| address.net.contains(link));
+        let is_in_network =
+            |link| self.addresses.iter().any(|address| likely_network(address.net).contains(link));
         let mut directors = members.iter().filter(|node| !node.is_witness);
         match directors.find(|node| !node.links.iter().any(is_in_network)) {
-            None => notes.inform(&self.at, self.title(), text),
+            None => notes.inform(
+                &self.at,
+                self.title(),
+                format!("{text}; `lvsd migrate` refuses a director without one"),
+            ),
             Some(node) => {
                 let advice = format!(
                     "{text}. Check that {} has such an address; otherwise give the interfaces one name, and write it as `interface`",
@@ -240,6 +243,15 @@ impl Group {
         keys.extend(&self.settings());
         keys
     }
+}
+
+/// The network of an address. For a host address, this is the usual size of a segment; `lvsd migrate` refuses a wrong guess.
+fn likely_network(net: IpNet) -> IpNet {
+    if net.prefix_len() < net.max_prefix_len() {
+        return net;
+    }
+    let length = if net.addr().is_ipv4() { 24 } else { 64 };
+    IpNet::new(net.addr(), length).unwrap_or(net)
 }
 
 /// Merges groups with equal interfaces and keys if they would be more VIPs than a cluster can have.

@@ -83,7 +83,7 @@ pub(super) fn read(source: &Source, setup: Setup, machine: &Machine, draft: &mut
             } else if index == 0 {
                 add_hooks(&mut group, script, machine);
             } else {
-                script.leave_out("a VIP has one program: call both from a script");
+                script.leave_out("the programs of a VIP have no order: call both from a script");
             }
         }
         if !group.addresses.is_empty() {
@@ -164,7 +164,7 @@ fn add_hooks(group: &mut Group, script: &Directive, machine: &Machine) {
         };
         let command = Command::new(words.into_iter().map(str::to_owned).collect(), Some("root"));
         let command = if is_unit { command } else { command.without_sandbox() };
-        machine.programs.set_hook(&mut group.hooks, key, script, &command);
+        machine.programs.add_hook(&mut group.hooks, key, script, &command);
     }
 }
 

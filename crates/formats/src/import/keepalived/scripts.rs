@@ -120,13 +120,7 @@ pub(super) fn hooks(
             }
             let command =
                 command_with(directive, &arguments, user(Some(directive), 2, director)).without_sandbox();
-            match keys.get(key) {
-                None => machine.programs.set_hook(&mut keys, key, directive, &command),
-                Some(first) if *first == command.hook() => {}
-                Some(_) => directive.note(format!(
-                    "it is not in `{key}`, since a VIP has one such program: call both from a script"
-                )),
-            }
+            machine.programs.add_hook(&mut keys, key, directive, &command);
         }
     }
     keys

@@ -15,7 +15,7 @@ use crate::import::draft::Draft;
 /// The defaults of `advert_int` and `down_timer_adverts`, and their product.
 const VRRP_INTERVAL: Duration = Duration::from_secs(1);
 const VRRP_ADVERTS: u32 = 3;
-const VRRP_PATIENCE: Duration = VRRP_INTERVAL.saturating_mul(VRRP_ADVERTS);
+const VRRP_DOWN_INTERVAL: Duration = VRRP_INTERVAL.saturating_mul(VRRP_ADVERTS);
 
 /// The defaults of `lvsd.toml`. `initdead` is also at least twice `deadtime`.
 const DEADTIME: Duration = Duration::from_secs(1);
@@ -28,44 +28,44 @@ const MIN_DEADTIME: Duration = Duration::from_millis(50);
 const MAX_DEADTIME: Duration = Duration::from_secs(60);
 
 /// How long an instance waits for its master, without VRRP's skew of less than one interval.
-struct Patience<'a> {
+struct DownTimer<'a> {
     instance: &'a Directive,
     /// The lines that set this time.
     lines: Vec<&'a Directive>,
     time: Duration,
 }
 
-impl Patience<'_> {
+impl DownTimer<'_> {
     fn deadtime(&self) -> Duration {
-        if self.time == VRRP_PATIENCE { DEADTIME } else { self.time.clamp(MIN_DEADTIME, MAX_DEADTIME) }
+        if self.time == VRRP_DOWN_INTERVAL { DEADTIME } else { self.time.clamp(MIN_DEADTIME, MAX_DEADTIME) }
     }
 }
 
-/// Sets the timers of a cluster. They apply to all VIPs, so the most patient instance decides.
+/// Sets the timers of a cluster. They apply to all VIPs, so the slowest instance decides.
 pub(super) fn read(directors: &[Director], draft: &mut Draft) {
-    let mut patiences = Vec::new();
+    let mut timers = Vec::new();
     for director in directors {
         let instances = director.tree.iter().filter(|line| line.name() == "vrrp_instance");
-        patiences.extend(instances.map(|instance| patience(instance, director)));
+        timers.extend(instances.map(|instance| down_timer(instance, director)));
     }
     let names = ["vrrp_startup_delay", "vrrp_delay_after_boot"];
     let delays = directors.iter().flat_map(|director| names.map(|name| director.global(name))).flatten();
     if !draft.is_cluster() {
-        for line in patiences.iter().flat_map(|patience| patience.lines.iter().copied()).chain(delays) {
+        for line in timers.iter().flat_map(|timer| timer.lines.iter().copied()).chain(delays) {
             line.excuse("A single director always has its VIPs");
         }
         return;
     }
 
-    let deadtime = patiences.iter().map(Patience::deadtime).max().unwrap_or(DEADTIME);
+    let deadtime = timers.iter().map(DownTimer::deadtime).max().unwrap_or(DEADTIME);
     if deadtime < DEADTIME {
         draft.cluster.set("keepalive", deadtime / HEARTBEATS_PER_DEADTIME);
     }
     draft.cluster.set_unless_default("deadtime", deadtime, &DEADTIME);
     // Otherwise a ping host would move VIPs before a node counts as dead.
     draft.dampen = (deadtime >= DAMPEN).then_some(deadtime * 2);
-    for patience in &patiences {
-        note_deadtime(patience, deadtime);
+    for timer in &timers {
+        note_deadtime(timer, deadtime);
     }
 
     let default_initdead = INITDEAD.max(deadtime * 2);
@@ -80,7 +80,7 @@ pub(super) fn read(directors: &[Director], draft: &mut Draft) {
     }
 }
 
-fn patience<'a>(instance: &'a Directive, director: &'a Director) -> Patience<'a> {
+fn down_timer<'a>(instance: &'a Directive, director: &'a Director) -> DownTimer<'a> {
     let interval_line = instance.block.find("advert_int");
     let interval = interval_line.and_then(|line| interval(line, instance::is_version_3(instance, director)));
 
@@ -96,7 +96,7 @@ fn patience<'a>(instance: &'a Directive, director: &'a Director) -> Patience<'a>
     let count = count_line.and_then(Directive::number).unwrap_or(VRRP_ADVERTS);
 
     let lines = interval_line.into_iter().chain(count_line).collect();
-    Patience { instance, lines, time: interval.unwrap_or(VRRP_INTERVAL) * count }
+    DownTimer { instance, lines, time: interval.unwrap_or(VRRP_INTERVAL) * count }
 }
 
 /// Reads `advert_int`. keepalived rounds it to the unit of the advertisements.
@@ -112,17 +112,17 @@ fn interval(line: &Directive, is_version_3: bool) -> Option<Duration> {
     Some(rounded)
 }
 
-fn note_deadtime(patience: &Patience<'_>, deadtime: Duration) {
-    let before = Time(patience.time);
+fn note_deadtime(timer: &DownTimer<'_>, deadtime: Duration) {
+    let before = Time(timer.time);
     let now = Time(deadtime);
-    if deadtime > patience.time.max(MIN_DEADTIME) {
-        patience.instance.note(format!(
+    if deadtime > timer.time.max(MIN_DEADTIME) {
+        timer.instance.note(format!(
             "it replaced a dead master after {before}, but all VIPs now wait for {now} because of another instance: check `deadtime` \
              in [cluster]"
         ));
     }
-    for line in &patience.lines {
-        if patience.time == VRRP_PATIENCE {
+    for line in &timer.lines {
+        if timer.time == VRRP_DOWN_INTERVAL {
             line.excuse(REPLACES_VRRP);
         } else {
             line.inform(format!(

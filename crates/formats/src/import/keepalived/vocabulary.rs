@@ -134,16 +134,22 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
             REPLACES_VRRP,
         ),
         (
-            "lvs_sync_daemon, lvs_sync_daemon_interface, preempt, accept, promote_secondaries, smtp_alert, smtp_alert_vrrp, \
-             smtp_alert_checker, enable_script_security, warmup, hashed, quorum 1, hysteresis 0, weight 0, \
+            "lvs_sync_daemon, lvs_sync_daemon_interface, preempt, accept, promote_secondaries, \
+             enable_script_security, warmup, hashed, quorum 1, hysteresis 0, weight 0, \
              dynamic_interfaces, global_tracking, sync_group_tracking_weight, init_fail, no_checker_emails, \
              smtp_connect_timeout, nftables_ipvs, garp_master_delay, vrrp_garp_master_delay, vrrp_garp_interval 0, vrrp_gna_interval 0, \
              strict_mode off, strict_mode no, strict_mode false",
             "lvsd does this by itself",
         ),
+        ("smtp_alert, smtp_alert_vrrp, smtp_alert_checker", "lvsd sends the mail that keepalived sent"),
+        (
+            "nftables, nftables_priority, nftables_counters, nftables_ifindex, vrrp_iptables, vrrp_ipsets",
+            "lvsd drops no packets for its VIPs",
+        ),
+        ("nat_mask", "keepalived does not know this keyword either"),
         (
             "debug, max_auto_priority, vrrp_priority, checker_priority, vrrp_no_swap, checker_no_swap, vrrp_rt_priority, process_names, \
-             linkbeat_use_polling, nat_mask, regex_stack, log_all_failures, checker_log_all_failures",
+             linkbeat_use_polling, regex_stack, log_all_failures, checker_log_all_failures",
             "They concern only the processes of keepalived",
         ),
     ],

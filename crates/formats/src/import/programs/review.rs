@@ -81,7 +81,7 @@ impl Finding {
             Self::Mentions(old) => format!(
                 "names {old}, which no longer runs: it must not start or look for it, and must end with status 1 instead of stopping it"
             ),
-            Self::CallsProvider => "asks a provider for the address: add retry = true to `on_acquire`, and arp_probe = false to the [[vip]], \
+            Self::CallsProvider => "asks a provider for the address: make it the only program of `on_acquire`, add retry = true there, and arp_probe = false to the [[vip]], \
                 since such a network can answer ARP for a dead machine. Two directors also need --witness there".into(),
             Self::UsesPrivateFile => "names a file that only some users can read, but now runs without privileges: write the former `user`".into(),
             Self::UsesFiles => "uses a file that the unit of lvsd may keep from it, since the file system is read-only, /tmp is private, \

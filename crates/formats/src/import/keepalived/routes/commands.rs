@@ -24,28 +24,26 @@ impl Commands {
         }
     }
 
-    /// Makes the commands the programs of a VIP. Notes go to `first`, the first list of routes or rules.
+    /// Adds the commands to the programs of a VIP. Notes go to `first`, the first list of routes or rules.
     pub(super) fn add_hooks(&self, first: &Directive, hooks: &mut Keys, machine: &Machine) {
         if self.acquire.is_empty() {
             return;
         }
+        if hooks.has("on_acquire") {
+            first.note(
+                "keepalived added these entries before it ran its script; now both start at the same time",
+            );
+        }
         // End with `true`, so that `on_release` does not fail if a route is already gone.
         let release = format!("{}; true", self.release.join("; "));
+        let mut scripts = vec![("on_acquire", self.acquire.join(" && ")), ("on_release", release.clone())];
         // These keys replace `on_release` after a fault and at a stop.
         for key in ["on_fault", "on_stop"].into_iter().filter(|key| hooks.has(key)) {
-            first.note(format!(
-                "it is not in `{key}`, since a VIP has one such program: add `{release}` to that one"
-            ));
+            scripts.push((key, release.clone()));
         }
-        for (key, script) in [("on_acquire", self.acquire.join(" && ")), ("on_release", release)] {
-            if hooks.has(key) {
-                first.note(format!(
-                    "it is not in `{key}`, since a VIP has one such program: add `{script}` to that one"
-                ));
-            } else {
-                let command = Command::new(vec!["/bin/sh".to_owned(), "-c".to_owned(), script], Some("root"));
-                machine.programs.set_hook(hooks, key, first, &command);
-            }
+        for (key, script) in scripts {
+            let command = Command::new(vec!["/bin/sh".to_owned(), "-c".to_owned(), script], Some("root"));
+            machine.programs.add_hook(hooks, key, first, &command);
         }
     }
 }
