@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
 use formats::import::{self, Converted, Format, Note};
 use lvsd::config::{Config, Purpose};
 use lvsd::kernel::address::Addresses;
 use lvsd::kernel::interface_names;
-use lvsd::membership::tie_break_host::find_gateway;
+use lvsd::membership::tie_break_host::gateway_of_routes;
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -43,15 +43,28 @@ pub(super) struct Options {
     /// A node that only votes. Two directors need one, or the gateway.
     #[arg(long, value_name = "NAME=ADDRESS[,ADDRESS]", value_parser = parse_node)]
     witness: Vec<(String, Vec<IpAddr>)>,
-    /// The router that is the witness of two directors [default: this machine's gateway, if it is one of them].
-    #[arg(long, value_name = "ADDRESS", conflicts_with = "witness")]
-    gateway: Option<IpAddr>,
+    /// The router that is the witness of two directors. On one of them, `auto` takes its gateway.
+    #[arg(long, value_name = "ADDRESS|auto", value_parser = parse_gateway, conflicts_with = "witness")]
+    gateway: Option<Gateway>,
     /// A host that a working director reaches, such as the router.
     #[arg(long, value_name = "ADDRESS")]
     ping: Vec<IpAddr>,
     /// The address of a host name in the files that this machine cannot resolve.
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = parse_host)]
     host: Vec<(String, IpAddr)>,
+}
+
+#[derive(Clone, Copy)]
+enum Gateway {
+    Auto,
+    Address(IpAddr),
+}
+
+fn parse_gateway(text: &str) -> Result<Gateway, String> {
+    if text == "auto" {
+        return Ok(Gateway::Auto);
+    }
+    text.parse().map(Gateway::Address).map_err(|_| "write the address of the router, or auto".to_owned())
 }
 
 fn parse_node(text: &str) -> Result<(String, Vec<IpAddr>), String> {
@@ -75,38 +88,45 @@ pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
     let Some(format) = format else { bail!("name a format") };
 
     let nodes = node.iter().map(|text| parse_node(text).map_err(|error| anyhow!("--node {text}: {error}")));
-    let import_options = import::Options {
+    let mut import_options = import::Options {
         nodes: nodes.collect::<Result<_, _>>()?,
         witnesses: witness,
         ping_hosts: ping,
-        gateway,
+        gateway: None,
         hosts: host.into_iter().collect(),
         offline: false,
     };
     let convert = |options| import::convert(format, &files, options).inspect_err(|error| print(&error.notes));
-    let mut converted = convert(import_options.clone())?;
-    if let Some(gateway) = missing_gateway(&converted.text) {
-        converted = convert(import::Options { gateway: Some(gateway), ..import_options })?;
-    }
-    let Converted { text, notes } = converted;
+    import_options.gateway = match gateway {
+        None => None,
+        Some(Gateway::Address(address)) => Some(address),
+        // The choice depends on the interfaces and the routes of the VIPs, which only the result has.
+        Some(Gateway::Auto) => {
+            own_gateway(&convert(import_options.clone())?.text).context("--gateway auto")?
+        }
+    };
+    let Converted { text, notes } = convert(import_options)?;
     io::stdout().lock().write_all(text.as_bytes())?;
     print(&notes);
     Ok(if notes.iter().any(Note::needs_work) { ExitCode::from(2) } else { ExitCode::SUCCESS })
 }
 
-/// The gateway of this machine, if `text` describes a pair without a tie-break, and this machine is one of the two.
-fn missing_gateway(text: &str) -> Option<IpAddr> {
-    let config =
-        Config::parse_for(&Purpose::Description, Path::new(super::DEFAULT_CONFIG), text.as_bytes()).ok()?;
-    let cluster =
-        config.cluster.as_ref().filter(|cluster| cluster.nodes.len() == 2 && cluster.tie_break.is_none())?;
-    let own_addresses = Addresses::open().ok()?.read().ok()?.own_addresses();
-    let is_member =
-        cluster.nodes.iter().flat_map(|node| &node.links).any(|link| own_addresses.contains(link));
-    if !is_member {
-        return None;
+/// The gateway of this machine, if `text` describes a pair. The notes of the import name the errors of an invalid `text`.
+fn own_gateway(text: &str) -> anyhow::Result<Option<IpAddr>> {
+    const REMEDY: &str = "write the address of the router in place of auto";
+    let file = Path::new(super::DEFAULT_CONFIG);
+    let Ok(config) = Config::parse_for(&Purpose::Description, file, text.as_bytes()) else { return Ok(None) };
+    let Some(pair) = config.cluster.as_ref().filter(|cluster| cluster.nodes.len() == 2) else {
+        return Ok(None);
+    };
+    let own_addresses = Addresses::open()?.read()?.own_addresses();
+    if !pair.nodes.iter().flat_map(|node| &node.links).any(|link| own_addresses.contains(link)) {
+        bail!("this machine has no address of a --node; import on a director, or {REMEDY}");
     }
-    find_gateway(&interface_names::resolve(config, &[])).ok()
+    let gateway = gateway_of_routes(&interface_names::resolve(config, &[]))?;
+    gateway.map(Some).with_context(|| {
+        format!("this machine has no route through a gateway; {REMEDY}, or name a --witness")
+    })
 }
 
 fn print(notes: &[Note]) {

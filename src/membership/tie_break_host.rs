@@ -59,8 +59,15 @@ fn check_gateway(gateway: IpAddr, vips: &[Vip], machine: &str) -> anyhow::Result
     Ok(())
 }
 
-/// Finds the gateway of this machine or of a VIP, if possible one in the network of the VIPs, and of IPv4.
+/// Like [`gateway_of_routes`], for a join.
 pub fn find_gateway(config: &Config) -> anyhow::Result<IpAddr> {
+    gateway_of_routes(config)?.with_context(|| {
+        format!("neither this machine nor a vip has a route through a gateway; add a default route, {WITHOUT_GATEWAY}")
+    })
+}
+
+/// Finds the gateway of this machine or of a VIP, if possible one in the network of the VIPs, and of IPv4.
+pub fn gateway_of_routes(config: &Config) -> anyhow::Result<Option<IpAddr>> {
     let surroundings = Surroundings::read(&config.vips)?;
     let is_member = |address: &IpAddr| {
         let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes);
@@ -71,10 +78,7 @@ pub fn find_gateway(config: &Config) -> anyhow::Result<IpAddr> {
         let has_path = surroundings.path_to(*gateway).is_some();
         (!has_path, !surroundings.vip_interfaces.contains(interface), gateway.is_ipv6())
     });
-    let (_, gateway) = best.with_context(|| {
-        format!("neither this machine nor a vip has a route through a gateway; add a default route, {WITHOUT_GATEWAY}")
-    })?;
-    Ok(*gateway)
+    Ok(best.map(|(_, gateway)| *gateway))
 }
 
 /// The values of [`Networks`].

@@ -2,11 +2,15 @@
 //!
 //! The main process runs the scripts in its workers. As a subreaper, it also becomes the parent of each server that detaches itself.
 
+mod tables;
+
 use std::collections::BTreeSet;
 use std::fs;
 
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
+
+pub(super) use tables::remove_tables;
 
 /// Whether a process runs keepalived's program. Its name can differ with `process_names`.
 pub(super) fn is_keepalived(process: i32) -> bool {
@@ -14,6 +18,13 @@ pub(super) fn is_keepalived(process: i32) -> bool {
     // After an upgrade of the package, the link ends with " (deleted)".
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     name.trim_end_matches(" (deleted)") == "keepalived"
+}
+
+/// Whether a keepalived runs in the network namespace of this process.
+fn is_running() -> bool {
+    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
+    let own = namespace("self");
+    all_processes().any(|process| is_keepalived(process) && namespace(&process.to_string()) == own)
 }
 
 /// Stops the processes from the top downwards, so that none starts a child or reacts to the death of its parent, and then kills them.

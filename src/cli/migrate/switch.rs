@@ -60,7 +60,10 @@ fn switch(
         // The operator may interrupt a slow start, and then needs the settings of the daemons.
         stopped.report(unit);
     }
-    start_lvsd()
+    start_lvsd()?;
+    // This step comes last, because no lease protects the addresses until lvsd runs.
+    keepalived::remove_tables();
+    Ok(())
 }
 
 /// Kills the program of a unit, and disables the unit.

@@ -14,6 +14,7 @@ use nix::sys::signal::Signal;
 use super::machine::Machine;
 use super::start_keepalived;
 
+const GATEWAY: &str = " --gateway auto";
 const WITNESS: &str = " --witness litsha23=192.168.71.23";
 /// Fails on a machine that has the interface `broken`.
 const SCRIPT: &str =
@@ -29,6 +30,12 @@ struct Site {
 impl Site {
     /// Starts keepalived with further `lines` in its instance. The first director becomes the master.
     fn start(lines: &str) -> Self {
+        let site = Self::spawn(lines);
+        site.until_served_by(0);
+        site
+    }
+
+    fn spawn(lines: &str) -> Self {
         let mut cluster = ThreeDirectors::with_realservers(0);
         cluster.directors = cluster.nodes.iter().map(|node| Director::new(node, "")).collect();
         let mut keepalived = Vec::new();
@@ -49,9 +56,7 @@ impl Site {
             let _ = fs::remove_file(node.directory().join("authkeys"));
         }
         let programs = [0, 1].map(|index| Responder::start(&cluster.nodes[index], [format!("{VIP}:80")]));
-        let site = Self { cluster, machines, keepalived, _programs: programs };
-        site.until_served_by(0);
-        site
+        Self { cluster, machines, keepalived, _programs: programs }
     }
 
     fn until_served_by(&self, index: usize) {
@@ -138,7 +143,8 @@ impl Site {
 #[test]
 fn a_pair_switches_with_one_command_on_each_machine() {
     let mut site = Site::start("");
-    let text = site.import("", 0);
+    assert!(!site.import("", 2).contains("tie_break"));
+    let text = site.import(GATEWAY, 0);
     assert!(text.contains("tie_break = { gateway = \"192.168.71.1\" }"), "{text}");
     let load = site.cluster.probe();
     let watcher = site.cluster.watch_arp();
@@ -173,11 +179,11 @@ fn a_pair_switches_with_one_command_on_each_machine() {
 #[test]
 fn all_machines_return_if_lvsd_does_not_start_on_the_owner() {
     let site = Site::start("");
-    site.import("", 0);
+    site.import(GATEWAY, 0);
     let (mut leader, commands) = site.lead();
     site.machines[0].fail_next_start();
-    let mut guest = site.machines[1].spawn(&commands[0]);
-    assert_eq!([leader.wait().code(), guest.wait().code()], [Some(1); 2]);
+    let mut joiner = site.machines[1].spawn(&commands[0]);
+    assert_eq!([leader.wait().code(), joiner.wait().code()], [Some(1); 2]);
     assert!(site.machines[1].take_start());
     for (machine, node) in site.machines.iter().zip(&site.cluster.nodes).take(2) {
         assert!(machine.output().contains("keepalived runs on all directors"), "{}", machine.output());
@@ -197,7 +203,7 @@ fn a_backup_stays_with_lvsd_if_the_command_of_the_owner_ends_during_its_start() 
     site.cluster.nodes[0].run(["ip", "link", "add", "broken", "type", "bridge"]);
     site.until_served_by(1);
     site.cluster.nodes[0].run(["ip", "link", "delete", "broken"]);
-    site.import("", 0);
+    site.import(GATEWAY, 0);
     let watcher = site.cluster.watch_arp();
 
     let (leader, commands) = site.lead();
@@ -244,7 +250,7 @@ fn three_machines_switch_together_from_virtual_mac_addresses_and_go_back() {
 #[test]
 fn the_owner_of_a_pair_keeps_its_address_when_it_is_migrated_later() {
     let mut site = Site::start("");
-    let text = site.import("", 0);
+    let text = site.import(GATEWAY, 0);
     let load = site.cluster.probe();
     let watcher = site.cluster.watch_arp();
     site.migrate_alone(1, &text);
@@ -266,8 +272,23 @@ fn the_owner_of_a_pair_keeps_its_address_when_it_is_migrated_later() {
 #[test]
 fn a_migrated_backup_hears_a_master_with_its_own_virtual_mac_address() {
     let mut site = Site::start("use_vmac");
-    let text = site.import("", 2);
+    let text = site.import(GATEWAY, 2);
     site.migrate_alone(1, &text);
     until("the backup has found the VIP in use", || site.cluster.has_event(1, "vip_moved", "to no node"));
     throughout(Duration::from_secs(8), "the backup leaves the VIP alone", || !site.cluster.has_vip(1));
+}
+
+#[test]
+fn the_former_master_no_longer_drops_the_packets_for_its_vip() {
+    let mut site = Site::spawn("strict_mode");
+    until("keepalived has the VIP", || site.cluster.has_vip(0));
+    let master = site.cluster.nodes[0].clone();
+    assert!(master.run(["nft", "list", "table", "ip", "keepalived"]).contains(VIP));
+    master.run(["nft", "add table ip6 keepalived { chain of_the_operator { }; }"]);
+    site.import(GATEWAY, 0);
+
+    let (leader, commands) = site.lead();
+    site.follow(leader, &commands, 0);
+    site.until_served_by(0);
+    assert!(master.run(["nft", "list", "ruleset"]).contains("of_the_operator"));
 }
