@@ -9,6 +9,7 @@ mod config;
 mod coverage;
 mod filler;
 mod forwarders;
+mod hooks;
 mod local_clients;
 mod members;
 mod mishaps;

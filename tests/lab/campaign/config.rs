@@ -9,7 +9,7 @@ use lvsd::config::edit;
 
 use super::model::Model;
 use super::scenario::{Form, Monitor, Scenario, Vip, second_link};
-use super::{filler, provider};
+use super::{filler, hooks, provider};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
@@ -105,6 +105,7 @@ fn vip(model: &Model, index: usize) -> Vec<String> {
         lines.extend(vip.is_sticky.then(|| "stickiness = 1000".to_owned()));
         lines.extend(vip.with.map(|leader| format!("with = 'vip{leader}'")));
         lines.extend(vip.has_provider.then(|| provider::KEYS.to_owned()));
+        lines.extend(vip.has_hooks.then(|| hooks::KEYS.to_owned()));
         lines.extend(vip_monitors(&model.scenario, vip, &addresses[0]));
     }
     lines

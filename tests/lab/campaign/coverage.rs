@@ -144,6 +144,7 @@ fn the_fixed_seeds_have_each_key_and_each_step() {
         ".vip.monitor.owner_only",
         ".vip.monitor.stateless",
         ".vip.on_acquire.retry",
+        ".vip.on_fault.run",
         ".vip.verify.run",
         ".vip.with",
         ".vip.monitor.required = true",

@@ -27,7 +27,7 @@ use super::oracle::reports::{self, Alerts};
 use super::oracle::{History, Phase, Rule, Violation, files, placement, requests};
 use super::scenario::address;
 use super::testbed::Testbed;
-use super::{provider, runs_release, schedule};
+use super::{hooks, provider, runs_release, schedule};
 use crate::alert::webhooks::Webhook;
 
 /// The watcher asks much more often after a new owner has announced the address.
@@ -266,6 +266,9 @@ impl Run {
         let mut found = placement::owners(history);
         found.extend(placement::expired_routes(history));
         found.extend(placement::assignments(history, |vip| provider::assignee(&self.testbed.cluster, vip)));
+        found.extend(placement::occasions(history, |node, vip| {
+            hooks::last_occasion(&self.testbed.cluster, node, vip)
+        }));
         let requests = clients::burst(&self.clients, BURST);
         sleep(self.answer_time());
         found.extend(requests.iter().filter_map(|it| requests::after_step(history, it)));

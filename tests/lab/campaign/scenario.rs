@@ -39,6 +39,8 @@ pub(super) struct Vip {
     pub(super) with: Option<usize>,
     /// Whether the owner needs an assignment at the [`provider`](super::provider).
     pub(super) has_provider: bool,
+    /// Whether the directors record their [occasions](super::hooks).
+    pub(super) has_hooks: bool,
     pub(super) skips_arp_probe: bool,
     pub(super) has_redundancy_timeout: bool,
     pub(super) has_auto_interface: bool,
@@ -158,6 +160,9 @@ impl Scenario {
         }
         if self.monitor == Some(Monitor::Preferred) && random.once_in(2) {
             self.monitor = Some(Monitor::Stateless);
+        }
+        for vip in self.vips.iter_mut().filter(|vip| !vip.is_routed && !vip.has_provider) {
+            vip.has_hooks = !random.once_in(4);
         }
     }
 

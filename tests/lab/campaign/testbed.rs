@@ -24,7 +24,7 @@ use socket2::Protocol;
 use super::action::{Action, Command, Fault, Outage, Slowness};
 use super::model::Model;
 use super::scenario::{NODES, host_number};
-use super::{config, network, provider, runs_release};
+use super::{config, hooks, network, provider, runs_release};
 use crate::forwarding::saved_rules;
 
 pub(super) struct Testbed {
@@ -46,6 +46,7 @@ impl Testbed {
     pub(super) fn start(model: &Model, program: PathBuf) -> Self {
         let cluster = network::build(&model.scenario);
         provider::install(&cluster);
+        hooks::install(&cluster);
         let (disks, runtime_disks) =
             (cluster.nodes.each_ref().map(SlowDisk::new), cluster.nodes.each_ref().map(Disk::runtime));
         let mut testbed = Self {

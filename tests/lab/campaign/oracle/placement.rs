@@ -104,6 +104,39 @@ pub(crate) fn assignments(history: &History, assignee: impl Fn(usize) -> Option<
     violations
 }
 
+/// The last program of each director suits its state (docs/reference/configuration.md, "Programs of a VIP").
+pub(crate) fn occasions(history: &History, last: impl Fn(usize, usize) -> String) -> Vec<Violation> {
+    let now = history.now();
+    let model = &now.model;
+    let mut violations = Vec::new();
+    let is_required = matches!(model.scenario.monitor, Some(Monitor::Required | Monitor::Stateless));
+    for (vip, settings) in model.scenario.vips.iter().enumerate() {
+        if !settings.has_hooks || model.is_standalone {
+            continue;
+        }
+        for node in 0..model.scenario.directors {
+            let expected = match model.outage(node) {
+                None if now.forwarders[vip].last.contains(&node) => "vip_acquired",
+                None if is_required && !model.program_runs(node) => "vip_fault",
+                None => "vip_released",
+                // Without systemd's signal, the stop of a stateful VIP's owner can be a restart.
+                Some(Outage::Stopped) if model.scenario.monitor != Some(Monitor::Required) => "stop",
+                Some(Outage::Disconnected | Outage::WithoutUplink) => "vip_fault",
+                Some(_) => continue,
+            };
+            let occasion = last(node, vip);
+            if occasion != expected {
+                let what = format!(
+                    "the last program of vip{vip} on {} had {occasion:?}, not {expected:?}",
+                    NAMES[node]
+                );
+                violations.push(Rule::Placement.violated_after(history.grace() + REACTION, what));
+            }
+        }
+    }
+    violations
+}
+
 /// Whether an operator has just moved the VIP to this eligible director, or the VIP is routed and no director serves a further service.
 fn must_forward(now: &Phase, director: usize, vip: usize) -> bool {
     let model = &now.model;
