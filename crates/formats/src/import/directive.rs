@@ -284,6 +284,11 @@ impl Builder {
         self.open.last().map(|(directive, _)| directive)
     }
 
+    /// The number of open blocks.
+    pub(super) const fn depth(&self) -> usize {
+        self.open.len()
+    }
+
     /// Closes the innermost block. Returns `false` if no block was open.
     pub(super) fn close(&mut self) -> bool {
         let Some((directive, block)) = self.open.pop() else { return false };

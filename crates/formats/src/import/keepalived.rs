@@ -93,7 +93,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
 
     draft.affinity = Affinity::Interface;
     if draft.is_cluster() {
-        checker::unbind_from_vips(draft);
+        checker::remove_foreign_sources(draft);
     }
     Ok(())
 }
@@ -165,8 +165,16 @@ fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result
             })?,
         };
 
-        let mut ids = nodes.iter().map(|name| config_id(name));
-        let first = preprocess(source, ids.next().unwrap_or_default(), &mut draft.notes)?;
+        let first_name = nodes.first().map_or("", String::as_str);
+        let mut first = preprocess(source, first_label(first_name), &mut draft.notes)?;
+        // With `--config-id`, conditions can have whole host names.
+        let has_whole_names = names
+            .iter()
+            .any(|name| name.contains('.') && first.conditions.contains_key(&name.to_lowercase()));
+        let config_id: fn(&str) -> &str = if has_whole_names { |name| name } else { first_label };
+        if has_whole_names {
+            first = preprocess(source, first_name, &mut draft.notes)?;
+        }
         let is_node = |id: &str| names.iter().any(|name| config_id(name) == id);
         for (id, at) in first.conditions.iter().filter(|(id, _)| !is_node(id)) {
             draft.notes.add(
@@ -186,8 +194,8 @@ fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result
             continue;
         }
         let first_tree = tree(&first, &mut draft.notes);
-        let others = ids.map(|id| {
-            let preprocessed = preprocess(source, id, &mut draft.notes)?;
+        let others = nodes.iter().skip(1).map(|name| {
+            let preprocessed = preprocess(source, config_id(name), &mut draft.notes)?;
             tree(&preprocessed, &mut draft.notes)
         });
         for (node, tree) in nodes.iter().zip(std::iter::once(first_tree).chain(others)) {
@@ -218,7 +226,7 @@ fn tree(file: &Preprocessed, notes: &mut Notes) -> Result<Block, Error> {
 }
 
 /// keepalived's default `--config-id`, which `@` conditions match: the first label of the host name.
-fn config_id(host: &str) -> &str {
+fn first_label(host: &str) -> &str {
     host.split('.').next().unwrap_or_default()
 }
 

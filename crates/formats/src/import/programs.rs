@@ -110,6 +110,13 @@ impl<'a> Command<'a> {
             .with_some("sandbox", (!self.sandbox).then_some(false))
     }
 
+    /// Whether the program is a script whose `#!` names an interpreter with a carriage return.
+    pub(super) fn has_windows_line_ends(&self) -> bool {
+        let Some(script) = read_script(self.program(), false) else { return false };
+        let first_line = script.text.split('\n').next().unwrap_or_default();
+        first_line.starts_with("#!") && first_line.ends_with('\r') && !first_line.contains("perl ")
+    }
+
     /// Searches the command line itself.
     fn findings(&self) -> Findings {
         let line = self.words.join(" ");
@@ -317,25 +324,30 @@ impl Programs {
         }
 
         for (finding, place) in findings {
-            // Monitors can call ipvsadm to read the table, and root sees all processes. A named user is the former one.
+            // Monitors can call ipvsadm to read the table, and have their own timeouts. Root sees all processes. A named user is the
+            // former one.
             let is_harmless = match finding {
-                Finding::CallsIpvsadm => true,
+                Finding::CallsIpvsadm | Finding::TakesLong => true,
                 Finding::ListsProcesses => command.user == Some("root") || !command.sandbox,
                 Finding::UsesPrivateFile => command.user.is_some(),
                 Finding::UsesFiles | Finding::NeedsPrivileges => !command.sandbox,
                 // Only the programs of a VIP request its assignment.
                 Finding::CallsProvider => command.sandbox,
+
                 _ => false,
             };
             if is_harmless || !is_wanted(finding) {
                 continue;
             }
-            let note = format!("{place} {}{risk}", finding.advice());
-            let is_new =
-                if place.path().is_some() { self.noted.borrow_mut().insert(note.clone()) } else { true };
-            if is_new {
-                directive.note(note);
-            }
+            self.note_once(directive, &place, format!("{place} {}{risk}", finding.advice()));
+        }
+    }
+
+    /// Several directives can name one script.
+    fn note_once(&self, directive: &Directive, place: &Place, note: String) {
+        let is_new = place.path().is_none() || self.noted.borrow_mut().insert(note.clone());
+        if is_new {
+            directive.note(note);
         }
     }
 
@@ -406,6 +418,11 @@ impl Programs {
         };
         if !self.accepts(directive, command, later) {
             return;
+        }
+        if let Some((finding, place)) =
+            self.findings(command).into_iter().find(|(finding, _)| *finding == Finding::TakesLong)
+        {
+            self.note_once(directive, &place, format!("{place} {}", finding.advice()));
         }
         let mut hooks = match keys.get(key) {
             Some(Value::List(hooks)) => hooks.clone(),

@@ -293,3 +293,68 @@ fn equal_notes_appear_once_with_their_places() {
     pair("use_vmac", &other).notes(&["a:5: use_vmac: left out: ... (also at a:10, b:5, b:10)"]);
     pair("interface eth1", "").notes(&["a:2: interface eth0: left out: line 5 replaces it (also at b:2)"]);
 }
+
+#[test]
+fn a_check_is_not_bound_to_its_realserver() {
+    let service = "virtual_server 192.0.2.1 80 {\nprotocol TCP\nreal_server 10.0.0.1 80 { TCP_CHECK { bindto 10.0.0.1 } }\n}";
+    pair("", service).lacks("source =").notes(&["bindto 10.0.0.1: left out...`connect_ip`"]);
+}
+
+#[test]
+fn a_weight_without_effect_needs_a_decision_if_the_vip_has_programs() {
+    let script = "vrrp_script s {\nscript /bin/true\nweight -20\n}";
+    pair("track_script { s }\nnopreempt\nnotify_master /bin/true", script)
+        .notes(&["`nopreempt`...runs its programs"]);
+    let [a, b] = [255, 250].map(|it| {
+        format!(
+            "{script}\n{}",
+            instance("web", "eth0", "192.0.2.1", &format!("priority {it}\ntrack_script {{ s }}"))
+        )
+    });
+    import("keepalived", &[("a", &a), ("b", &b)])
+        .notes(&["info: ...with the priority 255, a failure had no effect"]);
+}
+
+#[test]
+fn a_notify_script_that_can_reach_its_timeout_is_named() {
+    let notify = |text| with_script(text, "notify \"SCRIPT\"", "");
+    notify("service a stop\nsystemctl restart b\n/etc/init.d/c start").notes(&["line 4 of ...30 s"]);
+    notify("sleep 45").notes(&["line 2 of ...30 s"]);
+    notify("sleep 5\nsystemctl start a\nsystemctl start b\nexit\nsystemctl stop a").notes(&[]);
+}
+
+#[test]
+fn a_script_that_keepalived_could_not_run_does_not_bar_the_directors() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("check");
+    fs::write(&path, "#!/bin/sh\r\nexit 1\r\n").unwrap();
+    fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
+    pair("track_script { s }", &format!("vrrp_script s {{\nscript {}\n}}", path.display()))
+        .lacks("monitor")
+        .notes(&["counted it as passed"]);
+
+    let secure = |user: &str| {
+        format!("vrrp_script s {{\nscript /bin/true\n}}\nglobal_defs {{\nenable_script_security\n{user}\n}}")
+    };
+    pair("track_script { s }\nnotify /bin/true", &secure("script_user root"))
+        .has(&["monitor", "on_acquire"])
+        .notes(&[]);
+    pair("track_script { s }\nnotify /bin/true", &secure("")).lacks("user = \"root\"");
+}
+
+#[test]
+fn the_last_brace_can_be_missing() {
+    let text = instance("web", "eth0", "192.0.2.1", "");
+    let text = text.trim_end().strip_suffix('}').unwrap();
+    import("keepalived", &[("f", text)]).has(&["192.0.2.1/24"]).notes(&["f:1: ...has no `}`"]);
+}
+
+#[test]
+fn conditions_can_have_whole_host_names() {
+    let text = instance("web", "eth0", "192.0.2.1", "@a.example priority 150\n@b.example priority 90");
+    let nodes =
+        ["--node", "a.example=203.0.113.1", "--node", "b.example=203.0.113.2", "--witness", "w=203.0.113.3"];
+    import_files("keepalived", &[("f", text.as_bytes())], &nodes)
+        .has(&["\"a.example\" = 150", "\"b.example\" = 90"])
+        .notes(&[]);
+}

@@ -187,6 +187,15 @@ impl Group {
         self.monitors.iter().any(|monitor| monitor.has("required"))
     }
 
+    /// Why no weight could take the VIP away from its master.
+    fn obstacle_to_weights(&self) -> Option<&'static str> {
+        if self.keys.has("stickiness") {
+            return Some("`nopreempt`");
+        }
+        let has_address_owner = self.prefer.iter().any(|(_, score)| score.get() == i32::from(u8::MAX));
+        has_address_owner.then_some("the priority 255")
+    }
+
     /// Notes where the monitors place the VIP otherwise than VRRP did.
     fn note_monitors(&self, notes: &mut Notes) {
         let scores = self.prefer.iter().map(|(_, score)| score.get()).minmax().into_option();
@@ -201,8 +210,17 @@ impl Group {
                     "it differs from the other weights; now each failed monitor counts the same, and moves {title}: check its `monitor`"
                 );
                 notes.add(at, setting, advice);
-            } else if self.keys.has("stickiness") {
-                notes.inform(at, setting, format!("with `nopreempt`, a failure had no effect; {moves}"));
+            } else if let Some(cause) = self.obstacle_to_weights() {
+                let text = format!("with {cause}, a failure had no effect; {moves}");
+                if self.hooks.is_empty() {
+                    notes.inform(at, setting, text);
+                } else {
+                    notes.add(
+                        at,
+                        setting,
+                        format!("{text}, and runs its programs: delete the monitor if the VIP must stay"),
+                    );
+                }
             } else if i32::from(*weight).abs() <= spread {
                 notes.inform(
                     at,

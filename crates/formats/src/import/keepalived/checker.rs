@@ -2,7 +2,7 @@
 
 mod http;
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::time::Duration;
 
 use ipvs::{Endpoint, Protocol};
@@ -157,7 +157,11 @@ impl<'a> Checkers<'a> {
             checker.leave_out("it has no `misc_path`, so keepalived ignores it as well");
             return None;
         };
-        let command = scripts::command(path, scripts::user(checker.block.find("user"), 1, self.director));
+        let Some(user) = scripts::user(checker.block.find("user"), 1, self.director) else {
+            checker.leave_out(ignored(scripts::WITHOUT_USER));
+            return None;
+        };
+        let command = scripts::command(path, user);
         let timeout = checker.block.find("misc_timeout").and_then(|line| time(line, &TIMEOUTS));
         let pace =
             Pace { timeout: timeout.unwrap_or_else(|| limited(checker, pace.interval, &TIMEOUTS)), ..pace };
@@ -168,16 +172,21 @@ impl<'a> Checkers<'a> {
     }
 }
 
-/// Removes each `source` that is a VIP. A standby would fail such checks, and would have no realserver when it takes over.
-pub(super) fn unbind_from_vips(draft: &mut Draft) {
-    let addresses = draft.groups.iter().flat_map(|group| &group.addresses);
-    let vips: HashSet<String> = addresses.map(|address| address.net.addr().to_string()).collect();
+/// Removes each `source` that a director lacks. It would fail such checks, and would have no realserver when it takes over.
+pub(super) fn remove_foreign_sources(draft: &mut Draft) {
+    const OF_VIP: &str =
+        "left out: only the owner has this VIP; let the realserver accept checks from each director";
+    const OF_REALSERVER: &str = "left out: this sets the source of a check, but the address is a realserver's; `connect_ip` sets the target";
+    let realservers = draft.services.iter().flat_map(|service| &service.realservers);
+    let mut foreign: HashMap<String, &str> =
+        realservers.map(|realserver| (realserver.endpoint.address().to_string(), OF_REALSERVER)).collect();
+    let vips = draft.groups.iter().flat_map(|group| &group.addresses);
+    foreign.extend(vips.map(|address| (address.net.addr().to_string(), OF_VIP)));
     for realserver in draft.services.iter_mut().flat_map(|service| &mut service.realservers) {
         for monitor in &mut realserver.monitors {
             if let Some(Value::Text(source)) = monitor.get("source")
-                && vips.contains(source)
+                && let Some(&advice) = foreign.get(source)
             {
-                let advice = "left out: only the owner has this VIP; let the realserver accept checks from each director";
                 draft.notes.add(&realserver.at, format!("bindto {source}"), advice);
                 let others = monitor.iter().filter(|(key, _)| *key != "source");
                 *monitor = others.map(|(key, value)| (key, value.clone())).collect();

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use nix::unistd::User;
 
+use super::values::ignored;
 use super::{Director, instance};
 use crate::document::Keys;
 use crate::import::directive::Directive;
@@ -23,8 +24,12 @@ const HOOKS: [(&str, &[&str], &str); 4] = [
 /// keepalived's default user for scripts, used if the account exists and the file names no user.
 const SCRIPT_USER: &str = "keepalived_script";
 
-static DEFAULT_USER: LazyLock<&str> =
-    LazyLock::new(|| if matches!(User::from_name(SCRIPT_USER), Ok(Some(_))) { SCRIPT_USER } else { "root" });
+static HAS_SCRIPT_USER: LazyLock<bool> =
+    LazyLock::new(|| matches!(User::from_name(SCRIPT_USER), Ok(Some(_))));
+
+/// Why keepalived did not run a script for which [`user`] finds nobody.
+pub(super) const WITHOUT_USER: &str =
+    "`enable_script_security` needs `script_user`, or the user keepalived_script, which this machine lacks";
 
 /// The priority that `notify` gets for each instance. All directors share one command line, so it is that of the first file.
 pub(super) type Priorities = HashMap<String, String>;
@@ -87,11 +92,20 @@ fn shell_script(text: &str) -> Option<String> {
 }
 
 /// The user named by word `index` of a directive or by `script_user`, or else keepalived's default. A group after the user stays unread
-/// and gets a note.
-pub(super) fn user<'a>(directive: Option<&'a Directive>, index: usize, director: &'a Director) -> &'a str {
+/// and gets a note. `enable_script_security` forbids root as the default.
+pub(super) fn user<'a>(
+    directive: Option<&'a Directive>,
+    index: usize,
+    director: &'a Director,
+) -> Option<&'a str> {
     let own = directive.map(|line| line.word(index)).filter(|user| !user.is_empty());
     let general = director.global("script_user").map(|line| line.word(1));
-    own.or(general).unwrap_or(*DEFAULT_USER)
+    let default = if *HAS_SCRIPT_USER {
+        Some(SCRIPT_USER)
+    } else {
+        director.peek_global("enable_script_security").is_none().then_some("root")
+    };
+    own.or(general).or(default)
 }
 
 /// The programs that run when one of the instances or groups changes its state.
@@ -106,6 +120,10 @@ pub(super) fn hooks(
         let lines_named =
             |name| blocks.iter().filter_map(move |owner| owner.block.find(name).map(|line| (owner, line)));
         for (owner, directive) in names.iter().copied().flat_map(lines_named) {
+            let Some(user) = user(Some(directive), 2, director) else {
+                directive.leave_out(ignored(WITHOUT_USER));
+                continue;
+            };
             let mut arguments = Vec::new();
             if directive.name() == "notify" {
                 let (kind, priority) = if owner.name() == "vrrp_sync_group" {
@@ -118,8 +136,7 @@ pub(super) fn hooks(
                 };
                 arguments = vec![kind, owner.peek(1), state, priority];
             }
-            let command =
-                command_with(directive, &arguments, user(Some(directive), 2, director)).without_sandbox();
+            let command = command_with(directive, &arguments, user).without_sandbox();
             machine.programs.add_hook(&mut keys, key, directive, &command);
         }
     }

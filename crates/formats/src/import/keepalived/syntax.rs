@@ -84,14 +84,17 @@ fn blocks(lines: &[(Location, String)]) -> Result<Block, Error> {
         }
     }
 
-    match tree.parent() {
-        None => Ok(tree.finish()),
-        Some(open) => Err(Error::new(
+    let Some(open) = tree.parent() else { return Ok(tree.finish()) };
+    // Several open blocks are the sign of a truncated file.
+    if tree.depth() > 1 {
+        return Err(Error::new(
             &open.at,
             format!("the block `{}` has no end", open.text()),
             "add a `}`; is the file complete?",
-        )),
+        ));
     }
+    open.note("this block has no `}`, so it ends with the file, as it did for keepalived: check that the file is complete");
+    Ok(tree.finish())
 }
 
 /// Notes a command with backslashes. Only the text of its `line` still has them all.

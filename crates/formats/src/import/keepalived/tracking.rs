@@ -8,7 +8,7 @@ use failover::MAX_MONITORS;
 use itertools::Itertools;
 
 use super::Director;
-use super::scripts::{command, user};
+use super::scripts::{WITHOUT_USER, command, user};
 use super::syntax::{seconds, time};
 use super::values::ignored;
 use crate::document::Value;
@@ -58,7 +58,7 @@ pub(super) fn add_monitors(blocks: &[&Directive], group: &mut Group, director: &
                 _ => process(definition, is_required),
             };
             if let Some(monitor) = monitor {
-                if stops_keepalived(definition, director, machine) {
+                if stops_keepalived(definition, machine) {
                     group.stopping_monitors.push((definition.at.clone(), monitor.clone()));
                 }
                 add(group, monitor, source, weight);
@@ -95,9 +95,9 @@ pub(super) fn share_stopping_monitors(groups: &mut [Group], notes: &mut Notes) {
     }
 }
 
-fn stops_keepalived(definition: &Directive, director: &Director, machine: &Machine) -> bool {
+fn stops_keepalived(definition: &Directive, machine: &Machine) -> bool {
     let Some(line) = definition.block.peek("script") else { return false };
-    machine.programs.stops_old_program(&command(line, user(None, 1, director)))
+    machine.programs.stops_old_program(&command(line, "root"))
 }
 
 fn add_interfaces(owner: &Directive, group: &mut Group, allows_weights: bool) {
@@ -194,7 +194,11 @@ fn script(script: &Directive, is_required: bool, director: &Director, machine: &
         script.leave_out("it has no `script`");
         return None;
     };
-    let command = command(line, user(block.find("user"), 1, director)).without_sandbox();
+    let Some(user) = user(block.find("user"), 1, director) else {
+        script.leave_out(ignored(WITHOUT_USER));
+        return None;
+    };
+    let command = command(line, user).without_sandbox();
     let interval = block.find("interval").and_then(|setting| time(setting, &INTERVALS)).unwrap_or(INTERVAL);
     let timeout = block.find("timeout").and_then(|setting| time(setting, &TIMEOUTS));
     let count = |name| {
@@ -213,6 +217,12 @@ fn script(script: &Directive, is_required: bool, director: &Director, machine: &
     if command.looks_for_keepalived() {
         script.leave_out(
             "it looks for keepalived, so it would fail for ever; lvsd notices the end of its own daemon",
+        );
+    } else if command.has_windows_line_ends() {
+        // keepalived's child ends with 0 if `execve` fails (`lib/notify.c`).
+        script.leave_out(
+            "keepalived counted it as passed, since a script with the line ends of Windows cannot start; if it should apply, remove the \
+             carriage returns and import again",
         );
     } else if let Some(obstacle) =
         machine.programs.starts_old_program(&command).or_else(|| machine.programs.obstacle(&command))

@@ -54,6 +54,8 @@ pub(super) enum Finding {
     Mentions(&'static str),
     /// The script has a cloud provider send the packets of an address to this machine.
     CallsProvider,
+    /// The script may need more time than a program of a VIP gets.
+    TakesLong,
     UsesFiles,
     UsesPrivateFile,
     ListsProcesses,
@@ -83,6 +85,8 @@ impl Finding {
             ),
             Self::CallsProvider => "asks a provider for the address: make it the only program of `on_acquire`, add retry = true there, and arp_probe = false to the [[vip]], \
                 since such a network can answer ARP for a dead machine. Two directors also need --witness there".into(),
+            Self::TakesLong => "and the lines before it can take more than 30 s, after which lvsd kills the script: if they do, let it start that \
+                work with `systemd-run`".into(),
             Self::UsesPrivateFile => "names a file that only some users can read, but now runs without privileges: write the former `user`".into(),
             Self::UsesFiles => "uses a file that the unit of lvsd may keep from it, since the file system is read-only, /tmp is private, \
                 and /home and /root are hidden: run `systemctl edit lvsd`, and add `ReadWritePaths=`, `PrivateTmp=no` or `ProtectHome=no`".into(),
@@ -96,7 +100,28 @@ impl Finding {
 
 /// Searches the text of a script file.
 pub(super) fn script(text: &str) -> Findings {
-    search(text, is_shell(text))
+    let mut findings = search(text, is_shell(text));
+    findings.extend(slow_line(text).map(|line| (Finding::TakesLong, line)));
+    findings
+}
+
+/// The first line that sleeps for 30 s or more, or that starts or stops the third service in a row.
+fn slow_line(text: &str) -> Option<usize> {
+    static SLEEP: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"^\s*(\S*/)?sleep ([3-9]\d|\d{3,}|\d+[mh])\b").expect("a valid pattern")
+    });
+    static SERVICE: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"^\s*(sudo )?\S*(systemctl|service|init\.d/\S+) (\S+ )?(start|restart|stop)\b")
+            .expect("a valid pattern")
+    });
+    let mut services = 0;
+    for (number, line) in (1..).zip(text.lines()) {
+        services = if SERVICE.is_match(line) { services + 1 } else { 0 };
+        if services == 3 || SLEEP.is_match(line) {
+            return Some(number);
+        }
+    }
+    None
 }
 
 pub(super) fn is_shell(script: &str) -> bool {
