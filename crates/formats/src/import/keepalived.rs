@@ -92,9 +92,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     }
 
     draft.affinity = Affinity::Interface;
-    if draft.is_cluster() {
-        checker::remove_foreign_sources(draft);
-    }
+    checker::remove_foreign_sources(draft);
     Ok(())
 }
 
@@ -168,11 +166,14 @@ fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result
         let first_name = nodes.first().map_or("", String::as_str);
         let mut first = preprocess(source, first_label(first_name), &mut draft.notes)?;
         // With `--config-id`, conditions can have whole host names.
-        let has_whole_names = names
-            .iter()
-            .any(|name| name.contains('.') && first.conditions.contains_key(&name.to_lowercase()));
-        let config_id: fn(&str) -> &str = if has_whole_names { |name| name } else { first_label };
-        if has_whole_names {
+        let has_first_labels = names.iter().any(|name| first.conditions.contains_key(first_label(name)));
+        let whole_name =
+            names.iter().find_map(|name| first.conditions.get_key_value(name)).filter(|_| !has_first_labels);
+        let mut config_id: fn(&str) -> &str = first_label;
+        if let Some((id, at)) = whole_name {
+            let advice = "keepalived matched this only with --config-id, which the import assumes; if it ran without that option, delete these lines";
+            draft.notes.add(at, format!("@{id}"), advice);
+            config_id = |name| name;
             first = preprocess(source, first_name, &mut draft.notes)?;
         }
         let is_node = |id: &str| names.iter().any(|name| config_id(name) == id);

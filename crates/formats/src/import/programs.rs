@@ -114,7 +114,8 @@ impl<'a> Command<'a> {
     pub(super) fn has_windows_line_ends(&self) -> bool {
         let Some(script) = read_script(self.program(), false) else { return false };
         let first_line = script.text.split('\n').next().unwrap_or_default();
-        first_line.starts_with("#!") && first_line.ends_with('\r') && !first_line.contains("perl ")
+        let interpreter = first_line.strip_prefix("#!").unwrap_or_default().trim_start();
+        interpreter.ends_with('\r') && !interpreter.contains([' ', '\t'])
     }
 
     /// Searches the command line itself.

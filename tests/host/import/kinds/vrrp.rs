@@ -240,7 +240,7 @@ fn all_scripts_of_a_state_are_kept() {
         .has(&["on_release = [", "on_fault = { run = \"/bin/sh\"", "on_stop = { run = \"/bin/sh\""])
         .notes(&["cannot express this", "at the same time"]);
     pair("notify_master /bin/true\nnotify_backup /bin/true\nnotify_fault /bin/true\nnotify_stop /bin/true\nnotify /nowhere", "")
-        .notes(&["to a list in `on_acquire`", "`on_fault`", "`on_release`", "`on_stop`"]);
+        .notes(&["`on_release`", "`on_fault`", "to a list in `on_acquire`", "`on_stop`"]);
 }
 
 #[test]
@@ -347,6 +347,8 @@ fn the_last_brace_can_be_missing() {
     let text = instance("web", "eth0", "192.0.2.1", "");
     let text = text.trim_end().strip_suffix('}').unwrap();
     import("keepalived", &[("f", text)]).has(&["192.0.2.1/24"]).notes(&["f:1: ...has no `}`"]);
+    let other = instance("other", "eth0", "192.0.2.2", "");
+    import("keepalived", &[("f", &format!("{text}\n{other}"))]).fails(&["f:1: ...has no end", "help: "]);
 }
 
 #[test]
@@ -356,5 +358,5 @@ fn conditions_can_have_whole_host_names() {
         ["--node", "a.example=203.0.113.1", "--node", "b.example=203.0.113.2", "--witness", "w=203.0.113.3"];
     import_files("keepalived", &[("f", text.as_bytes())], &nodes)
         .has(&["\"a.example\" = 150", "\"b.example\" = 90"])
-        .notes(&[]);
+        .notes(&["@a.example: ...--config-id"]);
 }

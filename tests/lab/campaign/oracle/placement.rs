@@ -114,7 +114,7 @@ pub(crate) fn occasions(history: &History, last: impl Fn(usize, usize) -> String
         if !settings.has_hooks || model.is_standalone {
             continue;
         }
-        for node in 0..model.scenario.directors {
+        for (node, name) in NAMES.iter().enumerate().take(model.scenario.directors) {
             let expected = match model.outage(node) {
                 None if now.forwarders[vip].last.contains(&node) => "vip_acquired",
                 None if is_required && !model.program_runs(node) => "vip_fault",
@@ -126,10 +126,8 @@ pub(crate) fn occasions(history: &History, last: impl Fn(usize, usize) -> String
             };
             let occasion = last(node, vip);
             if occasion != expected {
-                let what = format!(
-                    "the last program of vip{vip} on {} had {occasion:?}, not {expected:?}",
-                    NAMES[node]
-                );
+                let what =
+                    format!("the last program of vip{vip} on {name} had {occasion:?}, not {expected:?}");
                 violations.push(Rule::Placement.violated_after(history.grace() + REACTION, what));
             }
         }

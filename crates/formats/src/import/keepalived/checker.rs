@@ -157,11 +157,7 @@ impl<'a> Checkers<'a> {
             checker.leave_out("it has no `misc_path`, so keepalived ignores it as well");
             return None;
         };
-        let Some(user) = scripts::user(checker.block.find("user"), 1, self.director) else {
-            checker.leave_out(ignored(scripts::WITHOUT_USER));
-            return None;
-        };
-        let command = scripts::command(path, user);
+        let command = scripts::command(path, scripts::user(checker.block.find("user"), 1, self.director));
         let timeout = checker.block.find("misc_timeout").and_then(|line| time(line, &TIMEOUTS));
         let pace =
             Pace { timeout: timeout.unwrap_or_else(|| limited(checker, pace.interval, &TIMEOUTS)), ..pace };
@@ -180,8 +176,10 @@ pub(super) fn remove_foreign_sources(draft: &mut Draft) {
     let realservers = draft.services.iter().flat_map(|service| &service.realservers);
     let mut foreign: HashMap<String, &str> =
         realservers.map(|realserver| (realserver.endpoint.address().to_string(), OF_REALSERVER)).collect();
-    let vips = draft.groups.iter().flat_map(|group| &group.addresses);
-    foreign.extend(vips.map(|address| (address.net.addr().to_string(), OF_VIP)));
+    if draft.is_cluster() {
+        let vips = draft.groups.iter().flat_map(|group| &group.addresses);
+        foreign.extend(vips.map(|address| (address.net.addr().to_string(), OF_VIP)));
+    }
     for realserver in draft.services.iter_mut().flat_map(|service| &mut service.realservers) {
         for monitor in &mut realserver.monitors {
             if let Some(Value::Text(source)) = monitor.get("source")

@@ -5,7 +5,6 @@ use std::sync::LazyLock;
 
 use nix::unistd::User;
 
-use super::values::ignored;
 use super::{Director, instance};
 use crate::document::Keys;
 use crate::import::directive::Directive;
@@ -26,10 +25,6 @@ const SCRIPT_USER: &str = "keepalived_script";
 
 static HAS_SCRIPT_USER: LazyLock<bool> =
     LazyLock::new(|| matches!(User::from_name(SCRIPT_USER), Ok(Some(_))));
-
-/// Why keepalived did not run a script for which [`user`] finds nobody.
-pub(super) const WITHOUT_USER: &str =
-    "`enable_script_security` needs `script_user`, or the user keepalived_script, which this machine lacks";
 
 /// The priority that `notify` gets for each instance. All directors share one command line, so it is that of the first file.
 pub(super) type Priorities = HashMap<String, String>;
@@ -93,19 +88,11 @@ fn shell_script(text: &str) -> Option<String> {
 
 /// The user named by word `index` of a directive or by `script_user`, or else keepalived's default. A group after the user stays unread
 /// and gets a note. `enable_script_security` forbids root as the default.
-pub(super) fn user<'a>(
-    directive: Option<&'a Directive>,
-    index: usize,
-    director: &'a Director,
-) -> Option<&'a str> {
+pub(super) fn user<'a>(directive: Option<&'a Directive>, index: usize, director: &'a Director) -> &'a str {
     let own = directive.map(|line| line.word(index)).filter(|user| !user.is_empty());
     let general = director.global("script_user").map(|line| line.word(1));
-    let default = if *HAS_SCRIPT_USER {
-        Some(SCRIPT_USER)
-    } else {
-        director.peek_global("enable_script_security").is_none().then_some("root")
-    };
-    own.or(general).or(default)
+    let allows_root = !*HAS_SCRIPT_USER && director.peek_global("enable_script_security").is_none();
+    own.or(general).unwrap_or(if allows_root { "root" } else { SCRIPT_USER })
 }
 
 /// The programs that run when one of the instances or groups changes its state.
@@ -120,10 +107,6 @@ pub(super) fn hooks(
         let lines_named =
             |name| blocks.iter().filter_map(move |owner| owner.block.find(name).map(|line| (owner, line)));
         for (owner, directive) in names.iter().copied().flat_map(lines_named) {
-            let Some(user) = user(Some(directive), 2, director) else {
-                directive.leave_out(ignored(WITHOUT_USER));
-                continue;
-            };
             let mut arguments = Vec::new();
             if directive.name() == "notify" {
                 let (kind, priority) = if owner.name() == "vrrp_sync_group" {
@@ -136,7 +119,8 @@ pub(super) fn hooks(
                 };
                 arguments = vec![kind, owner.peek(1), state, priority];
             }
-            let command = command_with(directive, &arguments, user).without_sandbox();
+            let command =
+                command_with(directive, &arguments, user(Some(directive), 2, director)).without_sandbox();
             machine.programs.add_hook(&mut keys, key, directive, &command);
         }
     }

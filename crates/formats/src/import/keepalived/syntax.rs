@@ -85,16 +85,34 @@ fn blocks(lines: &[(Location, String)]) -> Result<Block, Error> {
     }
 
     let Some(open) = tree.parent() else { return Ok(tree.finish()) };
+    let error = Error::new(
+        &open.at,
+        format!("the block `{}` has no end", open.text()),
+        "add a `}`; is the file complete?",
+    );
+    open.note("this block has no `}`, so it ends with the file: check that the file is complete");
     // Several open blocks are the sign of a truncated file.
-    if tree.depth() > 1 {
-        return Err(Error::new(
-            &open.at,
-            format!("the block `{}` has no end", open.text()),
-            "add a `}`; is the file complete?",
-        ));
+    let is_truncated = tree.depth() > 1;
+    let blocks = tree.finish();
+    if is_truncated || blocks.iter().last().is_some_and(has_swallowed_block) {
+        return Err(error);
     }
-    open.note("this block has no `}`, so it ends with the file, as it did for keepalived: check that the file is complete");
-    Ok(tree.finish())
+    Ok(blocks)
+}
+
+/// Whether the missing `}` of a block belongs before one of the blocks in it, which keepalived would read in another way.
+fn has_swallowed_block(parent: &Directive) -> bool {
+    const TOP_LEVEL: [&str; 6] = [
+        "global_defs",
+        "virtual_server",
+        "virtual_server_group",
+        "vrrp_instance",
+        "vrrp_script",
+        "vrrp_sync_group",
+    ];
+    parent.block.iter().any(|child| {
+        child.name() == parent.name() || TOP_LEVEL.contains(&child.name()) || has_swallowed_block(child)
+    })
 }
 
 /// Notes a command with backslashes. Only the text of its `line` still has them all.

@@ -8,7 +8,7 @@ use failover::MAX_MONITORS;
 use itertools::Itertools;
 
 use super::Director;
-use super::scripts::{WITHOUT_USER, command, user};
+use super::scripts::{command, user};
 use super::syntax::{seconds, time};
 use super::values::ignored;
 use crate::document::Value;
@@ -194,11 +194,7 @@ fn script(script: &Directive, is_required: bool, director: &Director, machine: &
         script.leave_out("it has no `script`");
         return None;
     };
-    let Some(user) = user(block.find("user"), 1, director) else {
-        script.leave_out(ignored(WITHOUT_USER));
-        return None;
-    };
-    let command = command(line, user).without_sandbox();
+    let command = command(line, user(block.find("user"), 1, director)).without_sandbox();
     let interval = block.find("interval").and_then(|setting| time(setting, &INTERVALS)).unwrap_or(INTERVAL);
     let timeout = block.find("timeout").and_then(|setting| time(setting, &TIMEOUTS));
     let count = |name| {
