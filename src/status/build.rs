@@ -10,6 +10,7 @@
 mod ages;
 mod cluster;
 mod cut_off;
+mod mirror;
 mod problems;
 mod routed_vip;
 mod services;
@@ -88,5 +89,7 @@ pub(crate) fn build(
     let mut findings = findings::findings(snapshot.config, &status, &snapshot.host);
     findings.extend(findings::reached_limits(snapshot.config, snapshot.path_limits, snapshot.checks));
     findings.extend(findings::routes::findings(snapshot.config, snapshot.route_warnings));
+    findings
+        .extend(snapshot.cluster.as_ref().and_then(|cluster| cluster.sync.shortage()).map(mirror::finding));
     (Status { health, problems, findings, ..status }, starts)
 }

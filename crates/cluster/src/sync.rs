@@ -92,6 +92,7 @@ use super::peers::{Calls, Settings, Summaries, listener};
 pub use daemons::Error as DaemonError;
 pub use daemons::{foreign_daemons, is_dummy, remove};
 pub use inventory::MAX_DELAY as MAX_INVENTORY_DELAY;
+pub use mirror::{MAX_ENTRIES as MAX_MIRROR_ENTRIES, Shortage};
 pub use report::{Direction, Moved, PeerProgress, State, SyncReport};
 
 use connections::OwnConnections;

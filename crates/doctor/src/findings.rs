@@ -4,11 +4,13 @@
 //! director builds a status. `Code` lists all kinds of findings, including the results of probes.
 //!
 //! - `host` checks sysctls, and how full the conntrack and neighbour tables are.
+//! - `buckets` compares the connections of IPVS with the size of its hash table.
 //! - `services` checks schedulers, bursts of SYNs, and whether failed checks through VIPs can be trusted.
 //! - `routes` reports the routes and rules of VIPs that miss their purpose.
 //! - `peers` compares the nodes' versions and clocks.
 //! - `limits` reports the limits that health checks have reached.
 
+pub(crate) mod buckets;
 pub mod host;
 pub(crate) mod limits;
 pub(crate) mod peers;
@@ -32,6 +34,7 @@ pub fn findings(config: &Config, status: &Status, host: &Host) -> Vec<Finding> {
     findings.extend(services::unverified_paths(config, status, host));
     findings.extend(status.services.iter().filter_map(services::syn_burst));
     findings.extend(status.services.iter().filter_map(|service| ports::scarce(config, service)));
+    findings.extend(buckets::small_connection_table(status, host));
     findings.extend(peers::findings(status));
     findings
 }

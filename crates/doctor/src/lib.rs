@@ -14,14 +14,13 @@
 //! - `paths` probes each realserver through the VIP, and `mtu` finds path MTU black holes.
 //! - `local_programs` probes the programs at VIPs without services.
 //! - `network` finds address conflicts, and clients in the subnet of a NAT realserver.
-//! - `routing` examines local routes and reverse path filtering, and `exposure` and `buckets` write the notes.
+//! - `routing` examines local routes and reverse path filtering, and `exposure` writes notes.
 //! - `flowtables` finds rules that take flows away from IPVS.
 //! - `peers` compares the nodes' configurations and probes the heartbeat links. `links` warns about link addresses from DHCP.
 //!
 //! Three modules run in the command line's process instead: [`managers`] looks for programs that interfere with lvsd, [`processes`] for
 //! monitored programs that do not listen at their VIP, and `drill` is the test client of `lvsd vip drill`.
 
-mod buckets;
 mod client;
 pub mod drill;
 pub mod exposure;
@@ -155,7 +154,6 @@ impl DoctorRun {
             diagnosis.notes.extend(dynamic_links(&me.links));
         }
         diagnosis.notes.extend(self.exposure());
-        diagnosis.notes.extend(self.small_connection_table());
         diagnosis.notes.extend(self.load_warnings());
         Some(diagnosis)
     }
@@ -164,7 +162,11 @@ impl DoctorRun {
         let bursts = self.status.services.iter().filter_map(services::syn_burst);
         let ports =
             self.status.services.iter().filter_map(|service| findings::ports::scarce(&self.config, service));
-        bursts.chain(ports).map(|finding| format!("{}: {}: {}", finding.code, finding.object, finding.what))
+        let buckets = findings::buckets::small_connection_table(&self.status, &self.host);
+        let is_mirror = |finding: &&Finding| finding.code.parse() == Ok(Code::MirrorFull);
+        let mirror = self.status.findings.iter().find(is_mirror).cloned();
+        let all = bursts.chain(ports).chain(buckets).chain(mirror);
+        all.map(|finding| format!("{}: {}: {}", finding.code, finding.object, finding.what))
     }
 
     fn services(&self) -> impl Iterator<Item = &VirtualService> {

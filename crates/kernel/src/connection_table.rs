@@ -19,7 +19,8 @@ const READ_SIZES: [usize; 5] = [8192, 3700, 3300, 3500, 3100];
 const MAX_TIME: Duration = Duration::from_secs(10);
 /// The time limit of a [`search`] in a large table. The clients of a dead realserver wait meanwhile.
 const MAX_SEARCH: Duration = Duration::from_secs(2);
-/// Up to this number of entries, a pass takes a quarter of a second at most on Linux 6.1, so that a reader can wait for all of it.
+/// Up to this number of entries, a reader can wait for a whole pass. On Linux 6.1, it takes 0.3 s with the 2^18 buckets of the packages, and
+/// 1 s with 2^20, since each `read` passes the buckets again.
 pub const SMALL_TABLE: u64 = 15_000;
 /// The time limit of a sample.
 const MAX_SAMPLING: Duration = Duration::from_millis(300);

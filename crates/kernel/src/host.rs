@@ -31,10 +31,12 @@ pub struct Host {
     pub interfaces: Vec<Interface>,
     pub tables: Vec<Usage>,
     pub ftp_modules: FtpModules,
+    /// The size of the hash table in which IPVS finds connections. `None` while it has none.
+    pub ipvs_buckets: Option<u32>,
 }
 
 impl Host {
-    pub(super) fn read(interfaces: &BTreeSet<&Interface>) -> Self {
+    pub(super) fn read(interfaces: &BTreeSet<&Interface>, has_connections: bool) -> Self {
         let names = interfaces.iter().map(|interface| interface.as_str()).chain(["all"]);
         let of_interfaces =
             names.flat_map(|name| OF_INTERFACES.map(|sysctl| format!("ipv4/conf/{name}/{sysctl}")));
@@ -48,6 +50,7 @@ impl Host {
             interfaces,
             tables: tables::read(),
             ftp_modules: FtpModules::read(),
+            ipvs_buckets: if has_connections { ipvs_buckets() } else { None },
         }
     }
 
@@ -65,6 +68,10 @@ impl Host {
             .filter_map(|directory| self.sysctl(&format!("ipv4/conf/{directory}/{name}")))
             .max()
     }
+}
+
+fn ipvs_buckets() -> Option<u32> {
+    Some(ipvs::Connection::open().ok()?.info().ok()?.connection_table_size)
 }
 
 /// Reads the numeric sysctl whose path below `/proc/sys/net` is `name`.

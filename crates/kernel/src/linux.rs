@@ -365,7 +365,7 @@ impl Kernel for Linux {
     }
 
     fn host(&self, interfaces: &BTreeSet<&Interface>) -> Host {
-        Host::read(interfaces)
+        Host::read(interfaces, self.state.connections.values().any(|count| *count > 0))
     }
 
     fn routes(&mut self, to: &[IpAddr]) -> Result<Vec<Route<Interface>>, KernelError> {

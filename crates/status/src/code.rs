@@ -50,6 +50,10 @@ pub enum Code {
     SynBurst,
     #[strum(message = "when no port is free, new connections hang")]
     SourcePorts,
+    #[strum(message = "each of their packets costs more, so the director is overloaded sooner")]
+    ConnectionTableSmall,
+    #[strum(message = "those of the omitted connections can lose them when a VIP moves")]
+    MirrorFull,
     #[strum(message = "either none is served, or they notice nothing")]
     PathsUnverified,
     #[strum(message = "nothing, but lvsd cannot tell whether these realservers serve them")]

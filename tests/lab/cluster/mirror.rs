@@ -1,8 +1,9 @@
 //! Copies, counts and handshakes need no listing of the kernel's table. A listing that shows nothing stands for that of a large table.
 
+use std::fs::{File, FileTimes};
 use std::io::{ErrorKind, Read as _};
 use std::net::{Shutdown, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use harness::client::{Connection, Load};
 use harness::flood::{Flood, TrafficGenerator, Visit};
@@ -248,4 +249,25 @@ fn an_inherited_connection_holds_the_persistence_of_its_client() {
     let time = Duration::from_secs(if is_long_run() { 90 } else { 13 });
     throughout(time, "the VIP stays", || cluster.has_vip(1));
     assert_eq!(services.map(|service| cluster.client.request(&service).unwrap()), ["rs1"; 2]);
+}
+
+#[test]
+fn a_busy_owner_does_not_list_its_table_for_handshakes_in_flight() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    let path = cluster.nodes[0].directory().join("listing");
+    let listing = File::create(&path).unwrap();
+    let script = WITHOUT_LISTING.replace("/dev/null", path.to_str().unwrap());
+    cluster.prepare(3, &(with_witness() + VIPS + &service("http", "port = 80")));
+    cluster.directors[0].start_through(&["unshare", "--mount", "sh", "-ec", &script, "sh"]);
+    cluster.launch();
+    cluster.until_settled();
+
+    // Forged clients have no round trip, so a few of them send only their SYN.
+    let clients = generator(&cluster).start(Visit::Closed, 50);
+    generator(&cluster).fill(Visit::HalfOpen, 5, 50);
+    listing.set_times(FileTimes::new().set_accessed(UNIX_EPOCH)).unwrap();
+    let was_listed = || listing.metadata().unwrap().accessed().unwrap() > UNIX_EPOCH;
+    throughout(Duration::from_secs(15), "the owner does not list its table", || !was_listed());
+    clients.stop();
+    until("a surplus without new clients is listed", was_listed);
 }

@@ -17,6 +17,10 @@ const CONNECTIONS: u32 = 15_000;
 
 /// Returns a cluster whose preferred director is stopped, and has none of the second director's connections.
 fn start() -> ThreeDirectors {
+    start_with(Visit::Idle)
+}
+
+fn start_with(visit: Visit) -> ThreeDirectors {
     let mut cluster = ThreeDirectors::new();
     cluster.start();
     cluster.until_settled();
@@ -25,11 +29,7 @@ fn start() -> ThreeDirectors {
     cluster.until_owner(1);
     let service = format!("{VIP}:80");
     until("the service answers", || cluster.client.request(&service).is_ok());
-    TrafficGenerator::new(&cluster.router, &cluster.realservers, &service).fill(
-        Visit::Idle,
-        CONNECTIONS,
-        5_000,
-    );
+    TrafficGenerator::new(&cluster.router, &cluster.realservers, &service).fill(visit, CONNECTIONS, 5_000);
     cluster.nodes[1].run("tc qdisc add dev eth1 root netem rate 200kbit".split(' '));
     drop_packets(&cluster.nodes[1], "input", "ip saddr 192.168.71.21 tcp dport 694");
     cluster
@@ -55,6 +55,25 @@ fn a_return_waits_for_more_than_a_minute_while_the_copy_advances() {
     drop_packets(&cluster.nodes[0], "input", "tcp sport 694");
     let copied = u32::try_from(established(&cluster, 0).len()).unwrap();
     assert!(copied >= CONNECTIONS, "the VIP has returned with {copied} connections");
+}
+
+#[test]
+fn a_copy_begins_with_the_open_connections() {
+    const OPEN: u32 = 300;
+    let mut cluster = start_with(Visit::Closed);
+    TrafficGenerator::new(&cluster.router, &cluster.realservers, &format!("{VIP}:80")).fill(
+        Visit::Idle,
+        OPEN,
+        5_000,
+    );
+    cluster.start_again(0);
+    let mut closed = 0;
+    until("the starting director has all open connections", || {
+        let destinations = cluster.nodes[0].ipvs_destinations();
+        closed = destinations.iter().map(|it| it.inactive).sum();
+        destinations.iter().map(|it| it.active).sum::<u32>() >= OPEN
+    });
+    assert!(closed < CONNECTIONS / 2, "{closed} closed connections came first");
 }
 
 #[test]

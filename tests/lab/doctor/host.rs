@@ -125,8 +125,10 @@ fn tables_that_are_nearly_full() {
     }
     until("the daemon has counted the connections", || {
         let (status, text) = shell.run("lvsd doctor");
-        status == Some(0) && text.contains("conn_tab_bits=15 ")
+        status == Some(0) && text.contains("conn_tab_bits=18 ")
     });
+    let (_, status) = shell.run("lvsd status");
+    assert!(status.contains("connection_table_small"), "{status}");
 }
 
 #[test]

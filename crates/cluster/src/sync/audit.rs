@@ -3,7 +3,9 @@
 //! | situation | action |
 //! |---|---|
 //! | the daemon has started, or has lost messages | Lists the table. With a large table, also asks the peers for their mirrors. If the kernel's counters then agree, the mirror counts as complete, but one listing still follows: a connection that has closed unnoticed can stand in for one that has opened |
-//! | the kernel steadily counts more than the mirror | Lists the table in 1 % of the time. The cause is usually half-open connections, but can be UDP flows by NAT in which only the realserver sends |
+//! | the kernel steadily counts more than the mirror and the handshakes in flight | Lists the table in 1 % of the time. The cause is usually half-open connections, but can be UDP flows by NAT in which only the realserver sends |
+
+mod turnover;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +20,8 @@ use tokio::time::{sleep, sleep_until};
 use super::listing::{self, Purpose};
 use super::mirror::Tally;
 use super::{Context, RETRY, schedule};
+
+use turnover::Turnover;
 
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 /// How long a surplus must last before it is listed, given the time that the listing would take.
@@ -68,11 +72,14 @@ async fn explain_surpluses(context: &Context, unlisted: &mut BTreeSet<VipId>) ->
     let mut surplus_since = Instant::now();
     // A table with many buckets is slow even with few entries.
     let mut last_duration = Duration::ZERO;
+    let mut turnover = Turnover::default();
     loop {
         sleep_until(schedule::next_report()).await;
         let vips = context.owned();
-        let duration = listing_time(context.counters.latest().entries).max(last_duration);
-        if context.surplus(&vips).all == 0 {
+        let counters = context.counters.latest();
+        let duration = listing_time(counters.entries).max(last_duration);
+        turnover.record(counters.read_at, counters.scheduled());
+        if turnover.explains(context.surplus(&vips)) {
             surplus_since = Instant::now();
         } else if surplus_since.elapsed() >= SURPLUS_PACER.pause_after(duration) {
             let start = Instant::now();
@@ -135,13 +142,18 @@ async fn until_counts_agree(context: &Context, vips: &BTreeSet<VipId>) -> anyhow
 
 /// Returns whether the mirror is complete. If all passes fail to prove that, pauses before it returns.
 async fn list_until_complete(context: &Context, vips: &BTreeSet<VipId>) -> anyhow::Result<bool> {
-    let start = Instant::now();
+    let mut duration = Duration::ZERO;
     let read_sizes: Vec<usize> = connection_table::passes().collect();
     let mut follows_clean_pass = false;
     for read_size in read_sizes.into_iter().cycle().take(MAX_PASSES) {
+        while context.feed.mirror().is_exhausted() {
+            sleep_until(schedule::next_report()).await;
+        }
         // `Feed::doubt` marks this receiver as changed if the mirror misses records during the pass.
         let losses = context.feed.subscribe();
+        let start = Instant::now();
         let pass = listing::pass(context, vips, read_size, Purpose::Confirm).await?;
+        duration += start.elapsed();
         if pass.needs_another || losses.has_changed()? {
             follows_clean_pass = false;
             continue;
@@ -160,6 +172,6 @@ async fn list_until_complete(context: &Context, vips: &BTreeSet<VipId>) -> anyho
         }
         follows_clean_pass = true;
     }
-    sleep(start.elapsed().max(MIN_PAUSE)).await;
+    sleep(duration.max(MIN_PAUSE)).await;
     Ok(false)
 }

@@ -80,6 +80,12 @@ impl Counters {
         Self { listing, read_at, entries, lacking: mirrored }
     }
 
+    /// How many connections of clients the present services have ever scheduled.
+    pub(super) fn scheduled(&self) -> u64 {
+        let services = self.listing.services.iter().filter(|service| !is_path_check(service.id));
+        services.map(|service| service.statistics.connections).sum()
+    }
+
     pub(super) fn lacks(&self, vip_filter: &OwnConnections) -> Tally {
         let lacking = self.lacking.iter().filter(|(target, _)| vip_filter.contains(&target.group));
         lacking.map(|(target, count)| target.group.tally((*count).into())).sum()

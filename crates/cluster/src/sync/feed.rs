@@ -14,7 +14,7 @@ use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::task::yield_now;
 
 use super::daemons::{FLUSH_ADDRESSES, MasterSocket};
-use super::mirror::{Cursor, Entry, GroupId, Mirror, STEP};
+use super::mirror::{Cursor, Entry, GroupId, Mirror, STEP, Shortage, Sweep};
 use super::own_checks::OwnChecks;
 use super::translations::{self, may_be_translated};
 use super::uncounted::Uncounted;
@@ -155,25 +155,26 @@ fn process(context: &Context, messages: &[Vec<u8>], previous: BootTime, now: Boo
     }
 }
 
-/// Removes expired entries from the mirror, and notices when the mirror is full.
+/// Removes expired entries from the mirror, and makes room in a full one.
 pub(super) async fn sweep(context: Arc<Context>) -> anyhow::Result<()> {
     let feed = &context.feed;
-    let mut cursor = Cursor::default();
+    let mut sweep = Sweep::default();
     loop {
         tokio::time::sleep_until(schedule::next_read()).await;
         feed.uncounted.expire(BootTime::now());
-        if feed.mirror().take_overflow() {
+        let shortage = feed.mirror().take_shortage();
+        context.reporter.set_shortage(shortage);
+        if shortage == Some(Shortage::Open) {
             feed.doubt(|_| true);
         }
 
-        if cursor.is_at_end() {
-            cursor = feed.mirror().cursor(|_| true);
+        if sweep.is_at_end() {
+            sweep = sweep.next(&feed.mirror());
         }
         let steps = MIN_SWEEP_STEPS + context.addresses.len() + feed.mirror().len() / STEP / SWEEP_SECONDS;
         for _ in 0..steps {
-            // `retain` itself removes the expired entries.
-            feed.mirror().retain(&mut cursor, BootTime::now(), |_| true);
-            if cursor.is_at_end() {
+            sweep.step(&mut feed.mirror(), BootTime::now());
+            if sweep.is_at_end() {
                 break;
             }
             yield_now().await;

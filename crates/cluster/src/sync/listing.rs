@@ -97,6 +97,10 @@ pub(super) async fn pass(
             fields.append(&mut news);
         }
         context.broadcast(news, Update::Found);
+        // A table of this size can take hours, and the mirror would refuse what the pass finds.
+        if mirror.is_exhausted() {
+            return Ok(Pass { needs_another: true, ..pass });
+        }
     }
 
     let is_valid = reading.await??;

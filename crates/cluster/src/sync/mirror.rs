@@ -8,6 +8,7 @@
 //! key, whatever has changed meanwhile.
 
 mod group;
+mod sweep;
 mod target;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -20,28 +21,60 @@ use ipvs::sync::Fields;
 use group::{Group, Key};
 
 pub(super) use group::{Entry, Replaced, Translation};
+pub(super) use sweep::Sweep;
 pub(super) use target::{Forwardable, GroupId, Tally, Target};
 
-/// The limit of the mirror, at which it takes 250 to 350 MB. The kernel needs 1.3 GB for as many entries.
-const MAX_ENTRIES: usize = 4_000_000;
+/// At this size, the mirror takes 250 to 350 MB. The kernel needs 1.3 GB for as many entries.
+pub const MAX_ENTRIES: usize = 4_000_000;
+/// The reserve for the entries that arrive until the sweep has made room is an eighth of the limit. Its second half is for open connections.
+const RESERVE_DIVISOR: usize = 8;
 /// The entries of one step of a cursor. Handovers wait for at most one step of each reader.
 pub(super) const STEP: usize = 512;
 /// A report of a lifetime that is longer by these seconds is news. The master daemon reports a longer lifetime every 10 s.
 pub(super) const LIFETIME_TOLERANCE: u32 = 15;
 
+/// The most valuable kind of entries that a full mirror has given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Shortage {
+    /// Closed, half-closed and half-open connections.
+    Closed,
+    UdpFlows,
+    /// Any new entry. The mirror is then incomplete.
+    Open,
+}
+
 pub(super) struct Mirror {
     groups: BTreeMap<GroupId, Group>,
     len: usize,
     limit: usize,
-    has_overflowed: bool,
+    shortage: Option<Shortage>,
 }
 
 /// The position of a reader. An entry that exists from the creation of the cursor to its end is visited exactly once.
 #[derive(Default)]
 pub(super) struct Cursor {
-    groups: VecDeque<GroupId>,
+    groups: VecDeque<(GroupId, Selection)>,
     /// The last visited key of the first group.
     after: Option<Key>,
+}
+
+/// The entries of a group that a cursor visits in one pass.
+#[derive(Clone, Copy)]
+enum Selection {
+    All,
+    /// Open connections and templates.
+    Counted,
+    Uncounted,
+}
+
+impl Selection {
+    const fn contains(self, entry: Entry<'_>) -> bool {
+        match self {
+            Self::All => true,
+            Self::Counted => entry.is_counted(),
+            Self::Uncounted => !entry.is_counted(),
+        }
+    }
 }
 
 impl Cursor {
@@ -59,7 +92,7 @@ impl Cursor {
 
 impl Default for Mirror {
     fn default() -> Self {
-        Self { groups: BTreeMap::new(), len: 0, limit: MAX_ENTRIES, has_overflowed: false }
+        Self { groups: BTreeMap::new(), len: 0, limit: MAX_ENTRIES, shortage: None }
     }
 }
 
@@ -69,23 +102,40 @@ impl Mirror {
         self.len
     }
 
-    /// Whether an entry was refused since the last call.
-    pub(super) fn take_overflow(&mut self) -> bool {
-        std::mem::take(&mut self.has_overflowed)
+    /// What the mirror has given up since the last call.
+    pub(super) const fn take_shortage(&mut self) -> Option<Shortage> {
+        self.shortage.take()
+    }
+
+    /// Whether the sweep cannot make enough room.
+    pub(super) const fn is_exhausted(&self) -> bool {
+        self.len >= self.limit + self.limit / RESERVE_DIVISOR / 2
     }
 
     /// Stores the state that a connection had at `observed`.
     pub(super) fn insert(&mut self, fields: &Fields<'_>, observed: BootTime, now: BootTime) -> Replaced {
+        let shortage = self.shortage_for(fields);
         let id = GroupId::of(fields);
         let group = self.groups.entry(id).or_insert_with(|| Group::new(id));
-        if self.len >= self.limit && group.get(fields, now).is_none() {
-            self.has_overflowed = true;
+        if shortage.is_some() && group.get(fields, now).is_none() {
+            self.shortage = self.shortage.max(shortage);
             return Replaced::default();
         }
         self.len -= group.len();
         let replaced = group.insert(fields, observed, now);
         self.len += group.len();
         replaced
+    }
+
+    /// Why the mirror has no room for a new entry with these fields.
+    fn shortage_for(&self, fields: &Fields<'_>) -> Option<Shortage> {
+        if !self.is_exhausted() {
+            return None;
+        }
+        if !fields.is_open() && !fields.is_template() {
+            return Some(Shortage::Closed);
+        }
+        (self.len >= self.limit + self.limit / RESERVE_DIVISOR).then_some(Shortage::Open)
     }
 
     /// Changes the entry that the kernel would find for this record, if there is one.
@@ -121,18 +171,33 @@ impl Mirror {
 
     /// A cursor for some groups. Templates come first.
     pub(super) fn cursor(&self, is_selected: impl Fn(&GroupId) -> bool) -> Cursor {
-        Cursor { groups: self.groups.keys().copied().filter(is_selected).collect(), after: None }
+        self.cursor_with(&[Selection::All], is_selected)
+    }
+
+    /// A cursor for a copy, which visits the closed connections of all groups last.
+    ///
+    /// It can visit a connection twice that closes meanwhile, and can skip one that opens again. The reader needs those records anyway.
+    pub(super) fn cursor_with_open_first(&self, is_selected: impl Fn(&GroupId) -> bool) -> Cursor {
+        self.cursor_with(&[Selection::Counted, Selection::Uncounted], is_selected)
+    }
+
+    fn cursor_with(&self, passes: &[Selection], is_selected: impl Fn(&GroupId) -> bool) -> Cursor {
+        let mut groups = VecDeque::new();
+        for &selection in passes {
+            groups.extend(self.groups.keys().filter(|id| is_selected(id)).map(|id| (*id, selection)));
+        }
+        Cursor { groups, after: None }
     }
 
     /// Visits the unexpired entries of the cursor's next step.
     pub(super) fn visit(&self, cursor: &mut Cursor, now: BootTime, mut visit: impl FnMut(Entry<'_>)) {
-        let group = cursor.groups.front().and_then(|id| self.groups.get(id));
-        let visit_unexpired = |entry: Entry<'_>| {
-            if !entry.is_expired() {
+        let Some((id, selection)) = cursor.groups.front() else { return };
+        let visit_selected = |entry: Entry<'_>| {
+            if selection.contains(entry) && !entry.is_expired() {
                 visit(entry);
             }
         };
-        let last = group.and_then(|group| group.visit(cursor.after, now, visit_unexpired));
+        let last = self.groups.get(id).and_then(|group| group.visit(cursor.after, now, visit_selected));
         cursor.advance(last);
     }
 
@@ -144,7 +209,7 @@ impl Mirror {
         mut keeps: impl FnMut(Entry<'_>) -> bool,
     ) {
         let mut last = None;
-        if let Some(group) = cursor.groups.front().and_then(|id| self.groups.get_mut(id)) {
+        if let Some(group) = cursor.groups.front().and_then(|(id, _)| self.groups.get_mut(id)) {
             self.len -= group.len();
             last = group.retain(cursor.after, now, |entry| !entry.is_expired() && keeps(entry));
             self.len += group.len();

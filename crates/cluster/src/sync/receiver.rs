@@ -132,6 +132,7 @@ async fn receive(
         unrecorded: Vec::new(),
         vips: BTreeSet::new(),
         recalled: BTreeSet::new(),
+        record_bytes: 0,
         handed_over: None,
         is_moving: false,
         has_offered: false,
@@ -171,6 +172,8 @@ struct Receiver<'a> {
     vips: BTreeSet<VipId>,
     /// The VIPs whose connections this director has recalled on this stream.
     recalled: BTreeSet<VipId>,
+    /// The size of all `Records` on this stream.
+    record_bytes: u64,
     /// The VIP of the last `HandOver`, until its inventory begins.
     handed_over: Option<VipId>,
     /// Whether the stream must last, because the former owner has not reported the result of a handover yet.
@@ -198,6 +201,7 @@ impl Receiver<'_> {
         let context = self.context;
         match message {
             Message::Records(records) => {
+                self.record_bytes += records.len() as u64;
                 // This director knows the connections of its own VIPs better.
                 let owned_addresses = context.settings.addresses(&context.owned());
                 let mut connections = delivery::parse(&records)?;
@@ -295,8 +299,13 @@ impl Receiver<'_> {
         // The kernel lacks the local UDP flows on purpose, which no repair should change.
         let local_udp_flows = local.all - local.active;
         let synced = copies + local_udp_flows;
+        // An earlier release does not always report the end of its copy.
+        let reports_end = self.context.inputs.borrow().format_level.has(Feature::Mirror);
         self.context.reporter.receiving(self.peer, |direction| {
-            direction.set_counts(synced.saturating_sub(local.all), total, Instant::now())
+            direction.set_counts(synced.saturating_sub(local.all), total, Instant::now());
+            if reports_end {
+                direction.set_received(self.record_bytes);
+            }
         });
 
         if active != synced && self.context.inputs.borrow().format_level.has(Feature::ComparedMoves) {

@@ -12,6 +12,7 @@ use support::format::connections;
 use support::object::Object;
 use tokio::sync::watch;
 
+use super::mirror::Shortage;
 use crate::peers::{Peer, Settings};
 
 const CAUSE: &str = "sync";
@@ -22,6 +23,8 @@ const PUNCTUAL: Range<Duration> = Duration::from_millis(500)..Duration::from_mil
 const OUTDATED: Duration = Duration::from_secs(60);
 /// A failed stream is expected back for this long, which allows for three further attempts.
 const RECONNECTION: Duration = Duration::from_secs(2);
+/// How long a shortage of the mirror stays in the report. A full mirror does not give up its UDP flows in every second.
+const SHORTAGE_MEMORY: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Default)]
 pub struct SyncReport {
@@ -33,9 +36,17 @@ pub struct SyncReport {
     pub peers: BTreeMap<NodeId, PeerProgress>,
     /// The last planned move of each VIP.
     pub moved: BTreeMap<VipId, Moved>,
+    /// What the full mirror has given up, and when it last did.
+    pub last_shortage: Option<(Shortage, Instant)>,
 }
 
 impl SyncReport {
+    /// What the full mirror has given up lately.
+    #[must_use]
+    pub fn shortage(&self) -> Option<Shortage> {
+        self.last_shortage.filter(|(_, at)| at.elapsed() < SHORTAGE_MEMORY).map(|(shortage, _)| shortage)
+    }
+
     /// When a VIP last moved or a stream last changed its state.
     #[must_use]
     pub fn last_change(&self) -> Option<Instant> {
@@ -117,6 +128,8 @@ pub struct Direction {
     last_punctual: Option<Instant>,
     /// Lasts until a copy is complete, so that a stream that keeps failing does not seem to advance with each attempt.
     minimum: Option<Minimum>,
+    /// The most bytes of records that a first copy has brought, and when. It lasts as long as `minimum`.
+    furthest: Option<(u64, BootTime)>,
     /// The number of connection updates that were lost. After each loss, all connections are sent again.
     pub lost: u64,
     /// How many connections the receiving director lacks although they were sent again. Only the sending director knows this.
@@ -212,6 +225,7 @@ impl Direction {
             last_message: None,
             last_punctual: None,
             minimum: None,
+            furthest: None,
             lost: 0,
             missing: 0,
             uncompared: BTreeSet::new(),
@@ -230,10 +244,10 @@ impl Direction {
         self.state == State::Complete && latest.elapsed() < time
     }
 
-    /// When the number of connections that an unfinished copy lacks last reached a new minimum.
+    /// When the number of connections that an unfinished copy lacks last reached a new minimum, or the copy came further than before.
     #[must_use]
     pub fn advanced(&self) -> Option<BootTime> {
-        self.minimum.map(|minimum| minimum.at)
+        self.minimum.map(|minimum| minimum.at).max(self.furthest.map(|(_, at)| at))
     }
 
     /// Describes a running copy that lacks connections, such as `300 of 1,204 connections copied`.
@@ -265,6 +279,7 @@ impl Direction {
         match (&self.state, &state) {
             (_, State::Complete) => {
                 self.minimum = None;
+                self.furthest = None;
                 self.failure = None;
             }
             // The attempts to connect again fail for other reasons than the stream did.
@@ -277,11 +292,20 @@ impl Direction {
         }
     }
 
+    /// Notes the bytes of records on the latest stream. The counts do not show the closed connections, which are the end of a copy.
+    pub(super) fn set_received(&mut self, bytes: u64) {
+        let most = self.furthest.map_or(0, |(most, _)| most);
+        if self.is_in_first_copy && bytes > most {
+            self.furthest = Some((bytes, crate::now()));
+        }
+    }
+
     pub(super) fn set_counts(&mut self, synced: u64, total: u64, now: Instant) {
         self.synced = synced;
         self.total = total;
         if self.last_message.is_some_and(|before| now - before > OUTDATED) {
             self.minimum = None;
+            self.furthest = None;
         }
         let lacking = total.saturating_sub(synced);
         if self.is_behind() && self.minimum.is_none_or(|minimum| lacking < minimum.lacking) {
@@ -355,6 +379,14 @@ impl Reporter {
             report.has_daemons = false;
             report.error = None;
         });
+    }
+
+    /// A lesser shortage does not replace a recent one.
+    pub(super) fn set_shortage(&self, shortage: Option<Shortage>) {
+        let Some(shortage) = shortage else { return };
+        if self.report.borrow().shortage() <= Some(shortage) {
+            self.modify(|report| report.last_shortage = Some((shortage, Instant::now())));
+        }
     }
 
     pub(super) fn recover(&self) {
@@ -463,6 +495,30 @@ mod tests {
         assert_eq!(count(&mut direction, 0, 500, 100), Some(500), "after a long interruption");
         direction.set_state(State::Complete);
         assert_eq!(count(&mut direction, 499, 500, 101), None);
+    }
+
+    #[test]
+    fn a_copy_advances_while_closed_connections_arrive() {
+        let mut direction = Direction::new();
+        let mut receive = |bytes, is_new_stream| {
+            if is_new_stream {
+                direction.begin_stream(KeyRing::generate([1; 32]));
+            }
+            direction.set_counts(100, 100, Instant::now());
+            direction.set_received(bytes);
+            assert_eq!(direction.advanced(), direction.furthest.map(|(_, at)| at));
+            direction.furthest.map(|(most, _)| most)
+        };
+        assert_eq!(receive(0, true), None);
+        assert_eq!(receive(9000, false), Some(9000));
+        assert_eq!(receive(5000, true), Some(9000), "another attempt");
+        direction.end_copy(State::Copying);
+        direction.set_received(20_000);
+        assert_eq!(
+            direction.furthest.map(|(most, _)| most),
+            Some(9000),
+            "only updates follow an incomplete copy"
+        );
     }
 
     #[test]

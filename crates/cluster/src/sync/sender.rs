@@ -10,7 +10,6 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use failover::{BootTime, Feature, NodeId, VipId};
-use kernel::is_path_check;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::yield_now;
@@ -187,7 +186,7 @@ impl Sender<'_> {
 
     fn cursor(&self, vips: &BTreeSet<VipId>) -> Cursor {
         let vip_filter = self.context.own_connections(vips);
-        self.context.feed.mirror().cursor(|group| vip_filter.contains(group))
+        self.context.feed.mirror().cursor_with_open_first(|group| vip_filter.contains(group))
     }
 
     /// The records of a cursor's next step. An older update of a connection can follow them, but then the newer update follows too.
@@ -288,8 +287,7 @@ impl Sender<'_> {
         }
         self.compared = Arc::downgrade(&counters);
 
-        let services = counters.listing.services.iter().filter(|service| !is_path_check(service.id));
-        let scheduled = services.map(|service| service.statistics.connections).sum();
+        let scheduled = counters.scheduled();
         let missing = self.shortfall.compare(Counts { synced, total: mirrored.all, scheduled });
         let active = Counts { synced: synced_active, total: mirrored.active, scheduled };
         let missing_active = self.active_shortfall.compare(active);

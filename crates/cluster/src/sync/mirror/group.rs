@@ -7,6 +7,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use failover::BootTime;
+use ipvs::Protocol;
 use ipvs::sync::Fields;
 use slab::Slab;
 
@@ -317,6 +318,15 @@ impl<'a> Entry<'a> {
     /// Whether the entry is an open connection or a template.
     pub(in crate::sync) const fn is_counted(self) -> bool {
         self.value.flags & COUNTED != 0
+    }
+
+    pub(super) fn is_udp_flow(self) -> bool {
+        self.group.id.is_connection && self.group.id.protocol == Some(Protocol::Udp)
+    }
+
+    /// The boot time in seconds.
+    pub(super) const fn expires(self) -> u32 {
+        self.value.expires
     }
 
     pub(in crate::sync) const fn translation(self) -> Translation {

@@ -12,6 +12,8 @@ use proptest::test_runner::RngSeed;
 use super::*;
 
 const OPEN: &str = "TCP C6336401 03E8 C0000201 0050 C000020A 0050 ESTABLISHED 900";
+const CLOSED: &str = "TCP C6336401 03E8 C0000201 0050 C000020A 0050 FIN_WAIT 120";
+const FLOW: &str = "UDP C6336401 03E8 C0000201 0035 C000020A 0035 UDP 300";
 
 /// The record for a line of `/proc/net/ip_vs_conn`.
 pub(in crate::sync) fn listed(line: &str) -> Fields<'static> {
@@ -154,16 +156,121 @@ fn only_a_different_state_that_is_not_older_is_news() {
     assert!(mirror.is_news(&closed, at(60), at(60)), "packets have extended the lifetime");
 }
 
+/// A mirror for 4,000 entries, whose sweep makes a pass every 10 s.
+struct Small {
+    mirror: Mirror,
+    sweep: Sweep,
+    now: u32,
+    clients: u32,
+}
+
+impl Small {
+    fn new() -> Self {
+        Self {
+            mirror: Mirror { limit: 4000, ..Mirror::default() },
+            sweep: Sweep::default(),
+            now: 0,
+            clients: 0,
+        }
+    }
+
+    /// Adds an entry for each of `count` new clients, and returns the last. A closed connection was open before.
+    fn add(&mut self, line: &str, count: u32) -> Fields<'static> {
+        let mut fields = listed(line);
+        for _ in 0..count {
+            self.clients += 1;
+            let hash = self.clients.wrapping_mul(2_654_435_761);
+            fields.client = (std::net::Ipv4Addr::from_bits(hash), u16::try_from(hash >> 16).unwrap()).into();
+            if line == CLOSED {
+                self.mirror.insert(
+                    &Fields { client: fields.client, ..listed(OPEN) },
+                    at(self.now),
+                    at(self.now),
+                );
+            }
+            self.mirror.insert(&fields, at(self.now), at(self.now));
+        }
+        fields
+    }
+
+    /// Lets time pass with so many new entries of each line in each second.
+    fn run(&mut self, seconds: u32, rates: &[(&str, u32)]) {
+        for _ in 0..seconds {
+            self.now += 1;
+            for (line, rate) in rates {
+                self.add(line, *rate);
+            }
+            if self.now.is_multiple_of(10) {
+                self.sweep = std::mem::take(&mut self.sweep).next(&self.mirror);
+            }
+            self.sweep.step(&mut self.mirror, at(self.now));
+            while self.now % 10 == 9 && !self.sweep.is_at_end() {
+                self.sweep.step(&mut self.mirror, at(self.now));
+            }
+        }
+    }
+
+    fn has(&self, fields: &Fields<'_>) -> bool {
+        self.mirror.get(fields, at(self.now)).is_some()
+    }
+}
+
 #[test]
-fn a_full_mirror_refuses_new_entries_and_still_follows_the_others() {
-    let mut mirror = Mirror { limit: 1, ..Mirror::default() };
-    let open = listed(OPEN);
-    mirror.insert(&open, at(0), at(0));
-    mirror.insert(&open.into_half_open(), at(0), at(0));
-    assert!(!mirror.take_overflow());
-    mirror.insert(&with_port(open, 7), at(0), at(0));
-    assert!(mirror.take_overflow());
-    assert_eq!((mirror.len(), mirror.tally(|_| true).all), (1, 0));
+fn a_full_mirror_gives_up_the_oldest_closed_connections_first() {
+    let mut small = Small::new();
+    small.add(FLOW, 300);
+    // The last rate stands for 100,000 connections per second.
+    for rate in [40, 100] {
+        small.run(60, &[(CLOSED, rate), (OPEN, 2)]);
+        let older = small.add(CLOSED, 1);
+        small.run(60, &[(CLOSED, rate), (OPEN, 2)]);
+        assert_eq!(small.has(&older), rate == 40);
+    }
+    let half_closed = small.add(CLOSED, 1);
+    small.run(14, &[(CLOSED, 100)]);
+    assert!(small.has(&half_closed));
+    assert_eq!(small.mirror.tally(|_| true), Tally { all: 780, active: 480, templates: 0 });
+    assert_eq!(small.mirror.take_shortage(), Some(Shortage::Closed));
+}
+
+#[test]
+fn a_mirror_that_flows_fill_gives_up_the_oldest_of_all_services() {
+    let mut small = Small::new();
+    let rates = [(FLOW, 30), (OPEN, 1), (CLOSED, 5)];
+    small.run(100, &rates);
+    let older = small.add(FLOW, 1);
+    small.run(100, &rates);
+    let of_small_service = small.add(&FLOW.replace("C0000201", "C0000200"), 1);
+    small.run(70, &rates);
+    assert!(small.has(&of_small_service) && !small.has(&older));
+    assert_eq!(small.mirror.tally(|_| true).active, 270);
+    assert_eq!(small.mirror.take_shortage(), Some(Shortage::UdpFlows));
+}
+
+#[test]
+fn a_mirror_that_open_connections_fill_refuses_more_and_still_follows_the_others() {
+    let mut small = Small::new();
+    let open = small.add(OPEN, 4250);
+    let half_open = small.add(&OPEN.replace("ESTABLISHED", "SYN_RECV"), 1);
+    assert!(small.mirror.is_exhausted() && !small.has(&half_open));
+    assert_eq!(small.mirror.take_shortage(), Some(Shortage::Closed));
+
+    small.run(30, &[(OPEN, 10)]);
+    assert_eq!((small.mirror.len(), small.mirror.take_shortage()), (4500, Some(Shortage::Open)));
+    small.mirror.insert(&Fields { client: open.client, ..listed(CLOSED) }, at(30), at(30));
+    assert_eq!((small.mirror.tally(|_| true).all, small.mirror.take_shortage()), (4499, None));
+}
+
+#[test]
+fn a_copy_has_the_open_connections_of_all_groups_first() {
+    let mut small = Small::new();
+    small.run(10, &[(CLOSED, 90), (OPEN, 70), (FLOW, 60)]);
+    let mut cursor = small.mirror.cursor_with_open_first(|_| true);
+    let mut are_open = Vec::new();
+    while !cursor.is_at_end() {
+        small.mirror.visit(&mut cursor, at(10), |entry| are_open.push(entry.is_counted()));
+    }
+    assert_eq!(are_open, [vec![true; 1300], vec![false; 900]].concat());
 }
 
 #[test]
