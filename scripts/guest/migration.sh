@@ -49,6 +49,8 @@ switch_to_lvsd() {
     cp "$MACHINES_DIRECTORY"/lb2/root/etc/keepalived/keepalived.conf "$MACHINES_DIRECTORY"/lb1/root/root/lb2.conf
     check "the import needs no work" on_machine "$(commands docs/migration/steps.md '## 1. Import' | grep -v '^scp')"
     start_traffic
+    # The job empties the file too late to hide the command of an earlier switch.
+    : >"$work/leader"
     in_machine lb1 lvsd migrate keepalived >"$work/leader" 2>&1 &
     leader=$!
     wait_for "lb1 prints the command for lb2" grep '^  lvsd migrate' "$work/leader"
