@@ -245,6 +245,22 @@ fn flushed_translations_do_not_count_until_their_repair() {
 }
 
 #[test]
+fn connections_without_an_entry_on_their_owner_are_no_losses_of_a_move() {
+    let mut cluster = start(&file());
+    let connections = open_idle(&cluster, 8);
+    until_copied(&cluster, 8);
+    flush_conntrack(&cluster.nodes[0]);
+    // The owner looks all entries up for a director that starts.
+    cluster.stop(1, Signal::SIGTERM);
+    cluster.start_again(1);
+    cluster.until_settled();
+
+    let output = cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains("; 8 of 8 connections survived"), "{output:?}");
+    connections.assert_alive("a move");
+}
+
+#[test]
 fn a_standby_with_a_small_table_keeps_its_own_traffic_and_counts_only_its_copies() {
     let cluster = start(&file());
     let standby = &cluster.nodes[1];

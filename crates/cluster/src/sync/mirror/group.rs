@@ -55,6 +55,9 @@ pub(in crate::sync) enum Translation {
     Present = 0x4000,
     /// The kernel has no entry with which the connection could change its director.
     Missing = 0x6000,
+    /// The kernel had no entry while this director served the connection. The connection has ended unnoticed, or its next packet gets a
+    /// new entry on any director, so a move does not lose it.
+    Absent = 0x0010,
 }
 
 impl Translation {
@@ -64,6 +67,7 @@ impl Translation {
             0 => Self::Unknown,
             0x2000 => Self::Rescheduled,
             0x4000 => Self::Present,
+            0x0010 => Self::Absent,
             _ => Self::Missing,
         }
     }
@@ -95,7 +99,7 @@ impl Value {
 /// Marks open connections and templates. The kernel's flags do not use this bit.
 const COUNTED: u16 = 0x8000;
 /// The bits of a [`Translation`]. No valid record has them.
-const TRANSLATION: u16 = 0x6000;
+const TRANSLATION: u16 = 0x6010;
 const KERNEL_FLAGS: u16 = !(COUNTED | TRANSLATION);
 
 /// With the default timeouts, the kernel ends a closed connection up to this many seconds late. The entry stays as long, so that a new connection from the same port

@@ -45,8 +45,9 @@ pub(in crate::sync) fn on_record(
     let due = if fields.is_udp() { not_before } else { not_before + MIN_AGE };
     let mut queue = translations.queue();
     let is_earliest = queue.next_due().is_none_or(|next| due < next);
-    // `Present` and `Missing` mean that this connection was handled before, so its record is only an update.
-    let will_be_copied = if matches!(translation, Translation::Present | Translation::Missing) {
+    let was_handled =
+        matches!(translation, Translation::Present | Translation::Missing | Translation::Absent);
+    let will_be_copied = if was_handled {
         queue.push_update(flow_key(fields), due)
     } else {
         let Some(kind) = translations.source_kind(inputs, fields) else { return };
@@ -221,8 +222,10 @@ fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
 
 /// IPVS keeps a UDP flow longer than conntrack does. The client's next packet then gets a new entry on any director.
 fn on_absent(kind: Option<SourceKind>, mirror: &mut Mirror, fields: &Fields<'_>) {
-    if kind == Some(SourceKind::Masqueraded) || (fields.is_open() && !fields.is_udp()) {
+    if kind == Some(SourceKind::Masqueraded) {
         mirror.set_translation(fields, Translation::Missing);
+    } else if fields.is_open() && !fields.is_udp() {
+        mirror.set_translation(fields, Translation::Absent);
     } else if mirror.get(fields, BootTime::now()).map(Entry::translation) == Some(Translation::Present) {
         mirror.set_translation(fields, Translation::Unknown);
     }

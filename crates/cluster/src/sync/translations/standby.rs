@@ -109,7 +109,8 @@ impl Received {
                 received.closed.push(flow);
             } else if is_standby {
                 received.copies.push(flow);
-            } else if used.map(Entry::translation) == Some(Translation::Missing) {
+            } else if matches!(used.map(Entry::translation), Some(Translation::Missing | Translation::Absent))
+            {
                 received.used.push(flow);
             } else if used.is_none_or(|entry| !entry.fields().has_ended()) {
                 received.late.push(flow);
