@@ -362,9 +362,11 @@ impl ClusterMember {
 
     /// Whether the handover that began at `start` is neither complete nor timed out.
     fn awaits_handover(&self, start: Instant) -> bool {
-        let has_left =
-            self.handle.report.borrow().left && !self.handle.sync.report.borrow().is_handing_over();
-        if has_left {
+        let report = Arc::clone(&self.handle.report.borrow());
+        // The stream to a dead director fails only after 10 s.
+        let is_heard = |id| report.view.node(id).is_some_and(|node| node.state.is_heard());
+        let is_handing_over = self.handle.sync.report.borrow().successors().any(is_heard);
+        if report.left && !is_handing_over {
             return false;
         }
         // The timeout counts from the last progress, because the inventory of a large connection table takes seconds.

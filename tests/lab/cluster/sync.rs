@@ -210,6 +210,21 @@ fn lost_copies_are_repaired_when_the_owner_stops() {
 }
 
 #[test]
+fn a_stopping_owner_does_not_wait_for_the_count_of_a_dead_successor() {
+    const DEADTIME: Duration = Duration::from_secs(3);
+    let mut cluster = ThreeDirectors::new();
+    cluster.start_with(&config(&with_witness().replace("\"1s\"", "\"3s\""), VIPS));
+    cluster.until_settled();
+    let _idle = cluster.client.connect(&format!("{VIP}:80")).unwrap();
+
+    cluster.cut_off(1);
+    let start = Instant::now();
+    cluster.stop(0, Signal::SIGTERM);
+    assert!(cluster.directors[0].log().contains("its next owner has not confirmed in time"));
+    assert!(start.elapsed() < DEADTIME * 3 / 2, "{:?}", start.elapsed());
+}
+
+#[test]
 fn lost_copies_are_repaired_among_closed_connections_of_a_firewall_mark() {
     let mut cluster = ThreeDirectors::new();
     let service = "\n[[service]]\nname = 'mark'\nfwmark = 1\nforward = 'nat'\nrealservers = ['192.168.71.220']\nmonitor = 'none'";

@@ -56,10 +56,9 @@ impl SyncReport {
         streams.chain(self.moved.values().map(|moved| moved.at)).max()
     }
 
-    /// Whether the next owner of a VIP may still need connections from this director.
-    #[must_use]
-    pub fn is_handing_over(&self) -> bool {
-        self.peers.values().any(|peer| !peer.sending.uncompared.is_empty())
+    /// The next owners of VIPs that may still need connections from this director.
+    pub fn successors(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.iter().filter(|(_, peer)| !peer.sending.uncompared.is_empty()).map(|(id, _)| *id)
     }
 
     /// Whether the first copy of a peer's connections is still on its way to this director.
