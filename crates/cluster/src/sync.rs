@@ -111,7 +111,7 @@ use ended::Ended;
 pub(crate) use ended::EndedFile;
 use feed::Feed;
 use local_sockets::LocalSockets;
-use mirror::{GroupId, Tally, Target};
+use mirror::{GroupId, Tally, Target, Untranslated};
 use report::Reporter;
 use snapshot::Snapshot;
 pub(crate) use snapshot::SnapshotFile;
@@ -925,13 +925,22 @@ impl Context {
 
     /// The connections of [`count`](Self::count) that have no conntrack entry with which they could change their director.
     fn untranslated(&self, vips: &BTreeSet<VipId>) -> Tally {
+        self.tally_untranslated(vips, |untranslated| untranslated.missing)
+    }
+
+    /// The connections of [`count`](Self::count) that have lost their conntrack entry while this director served them.
+    fn absent(&self, vips: &BTreeSet<VipId>) -> Tally {
+        self.tally_untranslated(vips, |untranslated| untranslated.absent)
+    }
+
+    fn tally_untranslated(&self, vips: &BTreeSet<VipId>, select: fn(Untranslated) -> u32) -> Tally {
         let vip_filter = self.own_connections(vips);
         let counters = self.counters.latest();
         let untranslated = self.feed.mirror().untranslated(|group| vip_filter.contains(group));
-        let tallies = untranslated.into_iter().map(|(target, count)| {
+        let tallies = untranslated.into_iter().map(|(target, counts)| {
             // A connection that its realserver has reset lacks both entries.
             let ended = counters.lacking.get(&target).copied().unwrap_or_default();
-            target.group.tally(count.saturating_sub(ended).into())
+            target.group.tally(select(counts).saturating_sub(ended).into())
         });
         tallies.sum()
     }

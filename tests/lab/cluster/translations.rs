@@ -245,7 +245,7 @@ fn flushed_translations_do_not_count_until_their_repair() {
 }
 
 #[test]
-fn connections_without_an_entry_on_their_owner_are_no_losses_of_a_move() {
+fn connections_without_an_entry_on_their_owner_are_neither_losses_nor_survivors_of_a_move() {
     let mut cluster = start(&file());
     let connections = open_idle(&cluster, 8);
     until_copied(&cluster, 8);
@@ -254,9 +254,10 @@ fn connections_without_an_entry_on_their_owner_are_no_losses_of_a_move() {
     cluster.stop(1, Signal::SIGTERM);
     cluster.start_again(1);
     cluster.until_settled();
+    let _later: Vec<_> = (0..3).map(|_| cluster.client.connect(&endpoint(VIP, 80)).unwrap()).collect();
 
     let output = cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]);
-    assert!(String::from_utf8_lossy(&output.stdout).contains("; 8 of 8 connections survived"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("; 3 of 3 connections survived"), "{output:?}");
     connections.assert_alive("a move");
 }
 

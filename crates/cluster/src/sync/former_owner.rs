@@ -29,7 +29,7 @@ pub(super) struct FormerOwner {
     pub(super) syn_log: Option<&'static SynLog>,
 }
 
-/// The open connections of a VIP when it left.
+/// The open connections of a VIP when it left, without those that had lost their conntrack entry before.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expected {
     /// The connections of the mirror that the kernel confirms.
@@ -74,8 +74,9 @@ impl FormerOwner {
         let mut expected = BTreeMap::new();
         for (vip, rescheduled_flows) in rescheduled {
             let vips = BTreeSet::from([vip]);
-            let known = context.count(&vips).all;
-            let total = context.total(&vips).all;
+            let absent = context.absent(&vips).all;
+            let known = context.count(&vips).all.saturating_sub(absent);
+            let total = context.total(&vips).all.saturating_sub(absent);
             // A surplus can be handshakes that were not found, or streams in which only the realserver sends.
             let surplus = context.surplus(&vips).all;
             let is_verified = known == total && (is_small || surplus == 0);

@@ -21,7 +21,7 @@ use ipvs::sync::Fields;
 
 use group::{Group, Key};
 
-pub(super) use group::{Entry, Replaced, Translation};
+pub(super) use group::{Entry, Replaced, Translation, Untranslated};
 pub(super) use sweep::Sweep;
 pub(super) use target::{Forwardable, GroupId, Tally, Target, TargetKey};
 
@@ -151,8 +151,8 @@ impl Mirror {
         }
     }
 
-    /// The number of open connections whose translation is missing, for each target that has any.
-    pub(super) fn untranslated(&self, is_selected: impl Fn(&GroupId) -> bool) -> Vec<(Target, u32)> {
+    /// The open connections without a conntrack entry, for each target that has any.
+    pub(super) fn untranslated(&self, is_selected: impl Fn(&GroupId) -> bool) -> Vec<(Target, Untranslated)> {
         self.selected(is_selected).flat_map(Group::untranslated).collect()
     }
 

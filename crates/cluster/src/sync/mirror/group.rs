@@ -56,7 +56,7 @@ pub(in crate::sync) enum Translation {
     /// The kernel has no entry with which the connection could change its director.
     Missing = 0x6000,
     /// The kernel had no entry while this director served the connection. The connection has ended unnoticed, or its next packet gets a
-    /// new entry on any director, so a move does not lose it.
+    /// new entry, perhaps with another port. A move is not the cause of either, so it counts the connection neither as lost nor as a survivor.
     Absent = 0x0010,
 }
 
@@ -90,10 +90,6 @@ impl Value {
     const fn set_translation(&mut self, translation: Translation) {
         self.flags = self.flags & !TRANSLATION | translation as u16;
     }
-
-    fn is_untranslated(self) -> bool {
-        self.flags & COUNTED != 0 && self.translation() == Translation::Missing
-    }
 }
 
 /// Marks open connections and templates. The kernel's flags do not use this bit.
@@ -118,8 +114,28 @@ struct SharedTarget {
     target: Target,
     entries: u32,
     counted: u32,
-    /// The open connections whose translation is missing.
-    untranslated: u32,
+    untranslated: Untranslated,
+}
+
+/// The numbers of open connections without a conntrack entry.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::sync) struct Untranslated {
+    /// Those with [`Translation::Missing`].
+    pub missing: u32,
+    /// Those with [`Translation::Absent`].
+    pub absent: u32,
+}
+
+impl Untranslated {
+    /// The number that includes this entry.
+    const fn counter(&mut self, value: Value) -> Option<&mut u32> {
+        match value.translation() {
+            _ if value.flags & COUNTED == 0 => None,
+            Translation::Missing => Some(&mut self.missing),
+            Translation::Absent => Some(&mut self.absent),
+            Translation::Unknown | Translation::Rescheduled | Translation::Present => None,
+        }
+    }
 }
 
 pub(super) struct Group {
@@ -180,8 +196,9 @@ impl Group {
         Some(Entry { group: self, key, value, now: seconds(now) })
     }
 
-    pub(super) fn untranslated(&self) -> impl Iterator<Item = (Target, u32)> {
-        let affected = self.targets.iter().filter(|(_, shared)| shared.untranslated > 0);
+    pub(super) fn untranslated(&self) -> impl Iterator<Item = (Target, Untranslated)> {
+        let affected =
+            self.targets.iter().filter(|(_, shared)| shared.untranslated != Untranslated::default());
         affected.map(|(_, shared)| (shared.target, shared.untranslated))
     }
 
@@ -189,12 +206,12 @@ impl Group {
         let key = self.key(fields);
         let Some(value) = self.entries.get_mut(&key) else { return };
         let shared = &mut self.targets[value.target as usize];
-        if value.is_untranslated() {
-            shared.untranslated -= 1;
+        if let Some(count) = shared.untranslated.counter(*value) {
+            *count -= 1;
         }
         value.set_translation(translation);
-        if value.is_untranslated() {
-            shared.untranslated += 1;
+        if let Some(count) = shared.untranslated.counter(*value) {
+            *count += 1;
         }
     }
 
@@ -305,7 +322,14 @@ impl Group {
 
     /// Counts a new entry of a target, and returns the target's index.
     fn acquire(&mut self, target: Target, is_counted: bool) -> u32 {
-        let add = || self.targets.insert(SharedTarget { target, entries: 0, counted: 0, untranslated: 0 });
+        let add = || {
+            self.targets.insert(SharedTarget {
+                target,
+                entries: 0,
+                counted: 0,
+                untranslated: Untranslated::default(),
+            })
+        };
         let index = *self.target_indices.entry(target.key()).or_insert_with(add);
         let shared = &mut self.targets[index];
         shared.entries += 1;
@@ -320,8 +344,8 @@ impl Group {
         let is_counted = value.flags & COUNTED != 0;
         let shared = &mut self.targets[value.target as usize];
         shared.entries -= 1;
-        if value.is_untranslated() {
-            shared.untranslated -= 1;
+        if let Some(count) = shared.untranslated.counter(*value) {
+            *count -= 1;
         }
         if is_counted {
             shared.counted -= 1;
