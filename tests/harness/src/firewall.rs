@@ -2,6 +2,9 @@
 
 use std::process::Command;
 
+use nix::libc;
+use socket2::{Domain, Socket, Type};
+
 use crate::network::{Node, Process};
 use crate::wait::until;
 
@@ -24,6 +27,18 @@ pub fn stateful(node: &Node, open: &str) {
 /// Adds the table `gateway`, which masquerades everything.
 pub fn masquerade(node: &Node) {
     node.run(["nft", "table inet gateway { chain out { type nat hook postrouting priority srcnat; oif != lo masquerade; }; }"]);
+}
+
+/// Does the same as `conntrack -F`.
+pub fn flush_conntrack(node: &Node) {
+    // `IPCTNL_MSG_CT_DELETE` of `NFNL_SUBSYS_CTNETLINK`, and `NLM_F_REQUEST`.
+    const DELETE: u16 = 0x0102;
+    const REQUEST: u16 = 1;
+    let message =
+        [&20_u32.to_ne_bytes()[..], &DELETE.to_ne_bytes(), &REQUEST.to_ne_bytes(), &[0; 12]].concat();
+    let open =
+        || Socket::new(Domain::from(libc::AF_NETLINK), Type::DGRAM, Some(libc::NETLINK_NETFILTER.into()));
+    node.enter(open).unwrap().send(&message).unwrap();
 }
 
 /// Selects the variant of iptables, `nft` or `legacy`. The guest has no alternatives.

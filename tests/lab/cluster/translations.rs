@@ -7,6 +7,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use harness::client::{Activity, Client, Ending, Load, Source};
+use harness::firewall::flush_conntrack;
 use harness::limit::Limit;
 use harness::network::Node;
 use harness::realserver::endpoint;
@@ -15,9 +16,7 @@ use harness::three_directors::{NAMES, ThreeDirectors, VIP, VIPS, accept_all, dro
 use harness::topology::named_service;
 use harness::wait::{TIMEOUT, until};
 use lvsd::status::cluster::SyncDirection;
-use nix::libc;
 use nix::sys::signal::Signal;
-use socket2::{Domain, Socket, Type};
 
 use super::mirror::reboot_standby;
 use super::next_owner::{network, service};
@@ -80,18 +79,6 @@ pub(super) fn has_forecast(cluster: &ThreeDirectors, surviving: u64, total: u64)
 fn until_copied(cluster: &ThreeDirectors, count: u64) {
     until("the standby has all translations", || copies(cluster) == count);
     until("all connections would survive", || has_forecast(cluster, count, count));
-}
-
-/// Does the same as `conntrack -F`.
-fn flush_conntrack(node: &Node) {
-    // `IPCTNL_MSG_CT_DELETE` of `NFNL_SUBSYS_CTNETLINK`, and `NLM_F_REQUEST`.
-    const DELETE: u16 = 0x0102;
-    const REQUEST: u16 = 1;
-    let message =
-        [&20_u32.to_ne_bytes()[..], &DELETE.to_ne_bytes(), &REQUEST.to_ne_bytes(), &[0; 12]].concat();
-    let open =
-        || Socket::new(Domain::from(libc::AF_NETLINK), Type::DGRAM, Some(libc::NETLINK_NETFILTER.into()));
-    node.enter(open).unwrap().send(&message).unwrap();
 }
 
 fn udp_socket(node: &Node, address: &str, port: u16) -> UdpSocket {

@@ -70,6 +70,30 @@ fn a_masquerade_rule_of_the_host_reaches_only_plain_nat() {
     }
 }
 
+/// After a takeover, the realserver of a download can send before conntrack knows the connection.
+#[test]
+fn a_masquerade_rule_of_the_host_spares_a_reply_that_conntrack_does_not_expect() {
+    for (vip, name) in [(VIP, "web"), (VIP6, "web6")] {
+        let topology = Topology::new();
+        let realserver = topology.realserver(Forward::Nat);
+        let listener = realserver.node.enter(|| TcpListener::bind(("::", 81))).unwrap();
+        firewall::masquerade(&topology.director);
+        let entry = if vip == VIP { realserver.toml() } else { realserver.toml6() };
+        let file = config(&service(&format!("vip = '{name}'\nport = 81"), [entry]));
+        let _director = Director::start(&topology.director, &format!("{file}[host]\nconntrack = true\n"));
+        let mut client = topology.client.enter(|| TcpStream::connect((vip, 81))).unwrap();
+        client.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let (mut server, _) = listener.accept().unwrap();
+
+        firewall::flush_conntrack(&topology.director);
+        server.write_all(b"data").unwrap();
+        client.read_exact(&mut [0; 4]).expect(vip);
+        client.write_all(b"more").unwrap();
+        server.set_read_timeout(Some(TIMEOUT)).unwrap();
+        server.read_exact(&mut [0; 4]).expect(vip);
+    }
+}
+
 #[test]
 fn a_service_that_mixes_methods_keeps_conntrack_for_nat_and_its_own_server() {
     let host = SharedHost::new(VIP, &[Dr, Tunnel, Nat, SourceNat]);

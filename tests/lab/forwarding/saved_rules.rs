@@ -44,7 +44,8 @@ fn nft_loads_its_listing_of_each_kind_of_rule() {
     let path = repository().join("tests/lab/forwarding/saved_rules.toml");
     let standalone = fs::read_to_string(&path).unwrap();
     let node = &Topology::new().director;
-    for text in [format!("{CLUSTER}{standalone}"), standalone] {
+    let keeping_sources = standalone.replace("[host]\n", "[host]\nkeep_source = true\n");
+    for text in [format!("{CLUSTER}{standalone}"), standalone, keeping_sources] {
         let config = Config::parse(&path, text.as_bytes()).unwrap_or_else(|report| panic!("{report}"));
         let mut rules = RuleSet::new(&config);
         let services: BTreeSet<_> = config.services.iter().flat_map(|service| service.ids.clone()).collect();

@@ -185,6 +185,7 @@ impl Match {
             | Self::ToAbsent(..)
             | Self::ToLoopback(..)
             | Self::Leaving(..)
+            | Self::Replies(..)
             | Self::Misrouted
             | Self::Expected
             | Self::OwnClient(..) => false,

@@ -8,6 +8,7 @@ mod lookup;
 mod marks;
 mod notrack;
 mod primary_vips;
+mod replies;
 mod services;
 mod standby;
 pub(super) mod tracked;
@@ -46,7 +47,7 @@ pub(super) const FTP_LOG_GROUP: u16 = 0x6c76;
 /// A rule of lvsd's nftables table. In the NAT chain, the first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// The part of the configuration that requires the rule: `vip web`, `service http`, `host`, `cluster` or `checks`. Rules outside the
+    /// The part of the configuration that requires the rule: `vip web`, `service http`, `host`, `keep_source`, `cluster` or `checks`. Rules outside the
     /// NAT chain have the name of their chain instead.
     pub owner: String,
     pub(super) chain: Chain,
@@ -91,6 +92,8 @@ pub enum Match {
     Leaving(Family, Vec<IpAddr>),
     /// Packets after [`Action::TagMisrouted`].
     Misrouted,
+    /// Packets of realservers to which IPVS has given one of these addresses as their source.
+    Replies(Family, Vec<IpAddr>),
     /// The unanswered packets of TCP connections that a helper has expected.
     Expected,
 }
@@ -224,6 +227,7 @@ impl fmt::Display for Rule {
             Match::Leaving(_, servers) => {
                 write!(f, "packets to {} that would leave this machine", listed(servers, 5))?
             }
+            Match::Replies(_, vips) => write!(f, "replies from {}", listed(vips, 5))?,
             Match::Expected => f.write_str("new transfers of FTP")?,
             Match::Misrouted => f.write_str("packets with a wrong route")?,
             Match::OwnClient(group) => {
@@ -319,6 +323,7 @@ impl Match {
             Self::Leaving(family, servers) => {
                 format!("{} oifname != \"lo\"", services::destinations_text(*family, servers))
             }
+            Self::Replies(family, vips) => replies::text(*family, vips),
             Self::Expected => "ct state related meta l4proto tcp".to_owned(),
             Self::Misrouted => format!("meta priority {}", standby::MISROUTED),
             Self::OwnClient(group) => format!(
@@ -454,6 +459,7 @@ pub struct RuleSet {
     heartbeats: Vec<Rule>,
     services: Vec<Rule>,
     primary_vips: PrimaryVips,
+    replies: Vec<Rule>,
     vips: Vec<(VipId, Vec<Rule>)>,
     host: Vec<Rule>,
     /// The addresses of each VIP of the cluster.
@@ -495,6 +501,7 @@ impl RuleSet {
             heartbeats: heartbeat_rules(config),
             services: sources.iter().flat_map(|source| source.rules(config, marks)).collect(),
             primary_vips: PrimaryVips::new(config),
+            replies: replies::rules(config),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
             host: config.host.masquerade.iter().flat_map(masquerade_rules).collect(),
             standalone: config.cluster.is_none(),
@@ -546,6 +553,7 @@ impl RuleSet {
             rules.extend(self.primary_vips.rules_before(rule));
             rules.push(rule.clone());
         }
+        rules.extend_from_slice(&self.replies);
         rules.extend(outgoing_nat.into_iter().cloned());
         rules.extend(self.standby.rules());
         // The sort is stable, so the rules of each chain keep the order above.
