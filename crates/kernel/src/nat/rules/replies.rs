@@ -44,7 +44,9 @@ pub(super) fn rules(config: &Config) -> Vec<Rule> {
 }
 
 fn has_plain_nat(service: &VirtualService) -> bool {
-    !service.source_nat && service.servers().any(|(_, server)| server.forward == Forward::Masquerade)
+    let has_nat = service.servers().any(|(_, server)| server.forward == Forward::Masquerade);
+    // A service that lvsd only checks has no IDs.
+    has_nat && !service.source_nat && !service.ids.is_empty()
 }
 
 /// Conntrack has seen the packet before IPVS changed it. That tells a reply from the packet of a program that sends from a VIP.
