@@ -249,6 +249,20 @@ fn connections_without_an_entry_on_their_owner_are_neither_losses_nor_survivors_
 }
 
 #[test]
+fn connections_without_an_entry_on_any_director_are_not_missed() {
+    let cluster = start(&file());
+    let _broken = open_idle(&cluster, 8);
+    until_copied(&cluster, 8);
+    flush_conntrack(&cluster.nodes[0]);
+    flush_conntrack(&cluster.nodes[1]);
+    let _later: Vec<_> = (0..3).map(|_| cluster.client.connect(&endpoint(VIP, 80)).unwrap()).collect();
+    until("a repair has found that the owner lacks the entries too", || has_forecast(&cluster, 3, 3));
+
+    let output = cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains("; 3 of 3 connections survived"), "{output:?}");
+}
+
+#[test]
 fn a_standby_with_a_small_table_keeps_its_own_traffic_and_counts_only_its_copies() {
     let cluster = start(&file());
     let standby = &cluster.nodes[1];

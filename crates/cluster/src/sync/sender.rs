@@ -88,6 +88,8 @@ struct Reported {
     mirrored: Tally,
     /// The connections whose translation the peer cannot have, even if it counts their copies.
     untranslated: u64,
+    /// Whether `total` leaves out connections whose conntrack entry only the peer may still have.
+    has_absent: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -271,12 +273,17 @@ impl Sender<'_> {
     }
 
     fn on_synced(&mut self, synced: u64, now: Instant) {
-        let Some(Reported { total, mirrored, untranslated }) = self.totals.pop_front() else { return };
+        let Some(Reported { total, mirrored, untranslated, has_absent }) = self.totals.pop_front() else {
+            return;
+        };
         // The peer omits `Active` if that count equals `Synced`, or if the format level lacks the message.
         let synced_active = self.synced_active.take().unwrap_or(synced);
         let synced_local = std::mem::take(&mut self.synced_local);
-        let translated =
-            if untranslated > 0 { synced.min(total.saturating_sub(untranslated)) } else { synced };
+        let translated = if untranslated > 0 || has_absent {
+            synced.min(total.saturating_sub(untranslated))
+        } else {
+            synced
+        };
         let surviving = translated.saturating_sub(synced_local);
         self.context.reporter.sending(self.peer, |direction| direction.set_counts(surviving, total, now));
 
@@ -393,15 +400,18 @@ impl Sender<'_> {
         self.announce_state().await?;
 
         let vips = self.context.owned();
-        let total = self.context.total(&vips).all;
+        // No repair can give the peer a conntrack entry that this director lacks.
+        let absent = self.context.absent(&vips);
+        let total = self.context.total(&vips).all.saturating_sub(absent.all);
         let untranslated = self.context.untranslated(&vips);
-        let mirrored = self.context.count(&vips).saturating_sub(untranslated);
+        let mirrored = self.context.count(&vips).saturating_sub(untranslated).saturating_sub(absent);
         // The peer counts when it gets `Owned`, so it first needs all updates that these counts include.
         self.send_updates().await?;
         self.totals.push_back(Reported {
             total,
             mirrored,
             untranslated: untranslated.all + owner::backlog(self.context),
+            has_absent: absent.all > 0,
         });
         self.writer.send(&Message::Owned { total, vips: vips.into_iter().collect() }).await
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use failover::{Feature, VipId};
+use failover::{BootTime, Feature, VipId};
 use ipvs::sync::records;
 use kernel::mirror::Established;
 use tokio::sync::mpsc;
@@ -17,7 +17,7 @@ use crate::peers::message::{MAX_ENDED, Message};
 use crate::sync::Handover;
 use crate::sync::departure::{Count, Departures, Event, Output};
 use crate::sync::former_owner::{Expected, FormerOwner};
-use crate::sync::mirror::{Cursor, Forwardable, GroupId};
+use crate::sync::mirror::{Cursor, Forwardable, GroupId, Translation};
 use crate::sync::report::Moved;
 use crate::sync::translations::dump::{self, TransferredFlows};
 use crate::sync::translations::{ftp, owner};
@@ -164,19 +164,32 @@ impl Sender<'_> {
     }
 
     pub(super) async fn continue_inventory(&mut self, mut cursor: Cursor) -> Result<(), PeerError> {
-        let kernel = Arc::clone(&self.context.inputs.borrow().kernel);
-        // The peer would count the other connections as lost, although they were dead before the move.
-        let records = {
-            let forwardable = Forwardable::new(&kernel);
-            self.read(&mut cursor, |target| forwardable.contains(target))
-        };
-        self.send_late(records, Message::Inventory).await?;
+        let (counted, absent) = self.read_inventory(&mut cursor);
+        self.send_late(counted, Message::Inventory).await?;
+        self.send_late(absent, Message::Remaining).await?;
         self.context.reporter.sending(self.peer, |direction| direction.last_inventory = Some(Instant::now()));
         if cursor.is_at_end() {
             return self.depart(Event::Listed).await;
         }
         self.moves.inventory = Some(cursor);
         Ok(())
+    }
+
+    /// Returns the next records that the peer counts, and those with [`Translation::Absent`], which it only adds.
+    fn read_inventory(&self, cursor: &mut Cursor) -> (Vec<u8>, Vec<u8>) {
+        let kernel = Arc::clone(&self.context.inputs.borrow().kernel);
+        let forwardable = Forwardable::new(&kernel);
+        let mut counted = Vec::new();
+        let mut absent = Vec::new();
+        self.context.feed.mirror().visit(cursor, BootTime::now(), |entry| {
+            // The peer would count the other connections as lost, although they were dead before the move.
+            if forwardable.contains(entry.target()) {
+                let records =
+                    if entry.translation() == Translation::Absent { &mut absent } else { &mut counted };
+                entry.fields().append(records);
+            }
+        });
+        (counted, absent)
     }
 
     fn report_move(&self, count: &Count) {
