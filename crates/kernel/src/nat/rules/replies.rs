@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use config::{Config, VirtualService};
-use ipvs::{Family, Forward};
+use ipvs::{Endpoint, Family, Forward};
 
 use super::{Action, Match, Rule, ip_keyword, set_text};
 
@@ -20,7 +20,7 @@ pub(super) fn rules(config: &Config) -> Vec<Rule> {
     let mut addresses = BTreeSet::new();
     let mut has_foreign_mark = false;
     for service in config.services.iter().filter(|service| has_plain_nat(service)) {
-        addresses.extend(service.endpoints().map(|endpoint| endpoint.address()));
+        addresses.extend(service.endpoints().map(Endpoint::address));
         has_foreign_mark |= service.endpoints().next().is_none();
     }
     // A service with an operator's firewall mark can have clients at any VIP.
