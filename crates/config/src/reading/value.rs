@@ -235,12 +235,25 @@ pub(crate) fn gateway(value: &DeValue<'_>) -> Result<IpAddr, Fault> {
 
 /// Parses a unicast address.
 pub(crate) fn parse_address(text: &str) -> Result<IpAddr, Fault> {
+    parse_address_or(text, ADDRESS_HELP)
+}
+
+/// Like [`parse_address`]. An error has this `help`, unless the text is an address with a port.
+pub(crate) fn parse_address_or(text: &str, help: &'static str) -> Result<IpAddr, Fault> {
+    const PORT_HELP: &str = "write the address here and the port as `port`";
     let help = match socket_address(text) {
         Some((address, None)) => return unicast(address),
-        Some((_, Some(_))) => "write the address here and the port as `port`",
-        None => ADDRESS_HELP,
+        Some((_, Some(_))) => PORT_HELP,
+        None if has_port_after_space(text) => PORT_HELP,
+        None => help,
     };
     Err(Fault::new(format!("{} is not an address", quoted(text)), help))
+}
+
+/// Whether the text has keepalived's notation, such as `192.0.2.10 80`.
+fn has_port_after_space(text: &str) -> bool {
+    let Some((address, port)) = text.trim().split_once([' ', '\t']) else { return false };
+    address.parse::<IpAddr>().is_ok() && port_number(port.trim()).is_some()
 }
 
 /// Parses an address with or without a port: `A`, `A:PORT` or `[A]:PORT`.

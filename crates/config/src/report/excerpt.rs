@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use unicode_width::UnicodeWidthChar;
 
-/// The maximum width, in columns, of a configuration line quoted in an error report.
-const WIDTH: usize = 100;
+/// The maximum width, in columns, of a configuration line quoted in an error report. With its indentation and two ellipses, it fills 80.
+const WIDTH: usize = 74;
 /// How many columns of an overlong line are shown before and after the first caret.
-const BEFORE: usize = 40;
+const BEFORE: usize = 30;
 const AFTER: usize = WIDTH - BEFORE;
 
 /// The text of a file and the offsets of its lines.

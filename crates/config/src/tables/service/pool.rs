@@ -384,6 +384,7 @@ enum Address {
 
 /// Reads `address` or `file` of a realserver.
 fn address(section: &Section<'_>) -> Result<Address, Reported> {
+    const HELP: &str = "write \"192.0.2.10\", \"2001:db8::10\" or a host name";
     section.exclusive("address", "file")?;
     let file = |value| value::text(value, "write the path of a file that has an address in each line");
     if let Some(file) = section.optional("file", file)? {
@@ -395,7 +396,7 @@ fn address(section: &Section<'_>) -> Result<Address, Reported> {
             "this is a host name with a port",
             format!("write address = \"{name}\", port = {port}"),
         )),
-        _ => value::address(value).map(Address::Ip),
+        _ => value::parse_address_or(value::text(value, HELP)?, HELP).map(Address::Ip),
     };
     section.required("address", "add address = \"192.0.2.10\"", address)
 }
