@@ -44,7 +44,7 @@ impl LocalClients {
         self.connections.retain(|it| !(it.has_other_owner(history) && it.is_reset()));
         let model = &history.now().model;
         let waiting = self.connections.iter().filter(|it| it.has_other_owner(history));
-        // The former owner waits for one `deadtime`, and the new one then prompts the client.
+        // The former owner waits for one `deadtime`, and the new one then tickles the client.
         let grace = history.grace() + 2 * DEADTIME;
         let violation = |it: &Connection| {
             let what = format!("a client at {} waits for the program of {}", it.address, NAMES[it.director]);
