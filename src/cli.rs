@@ -64,7 +64,6 @@ use lvsd::daemon::{Options, node_name};
 use lvsd::kernel::interface_names;
 use lvsd::realservers::discovery;
 use lvsd::reconcile::state::{self, Store};
-use lvsd::support::log;
 
 use node_option::Invocation;
 use output::Format;
@@ -113,9 +112,9 @@ enum Command {
         #[arg(long)]
         print: bool,
     },
-    /// Print what `run` or `reload` would change: the settings, and this kernel.
+    /// Print what `run` or `reload` would change.
     ///
-    /// Exit status: 0 no changes, 2 changes, 1 error. With `--try`: 3 a check fails, 4 a check gives no result.
+    /// The plan covers the settings and this kernel. Exit status: 0 no changes, 2 changes, 1 error. With `--try`: 3 a check fails, 4 a check gives no result.
     Plan(plan::Options),
     /// Try a file on all nodes, and switch them to it.
     ///
@@ -137,7 +136,7 @@ enum Command {
         #[command(flatten)]
         options: apply::Options,
     },
-    /// List the last 100 versions of the configuration, with their differences.
+    /// List the last 100 versions of the configuration.
     History(Format),
     /// Reload the configuration file and wait for the result.
     Reload(reload::Options),
@@ -160,14 +159,14 @@ enum Command {
     /// Each finding says what is wrong, what clients notice, and the command that corrects it. Exit status: 0 no findings, 2 findings,
     /// 1 error.
     Doctor(doctor::Options),
-    /// List, drain, disable or enable realservers, or set their weight or network.
+    /// List, drain, disable, enable, weight or set up realservers.
     ///
     /// All but `list` and `setup` override the file and the checks on all directors of the cluster, also after restarts.
     Realserver {
         #[command(subcommand)]
         command: realserver::Command,
     },
-    /// Show or form a cluster, and add or remove nodes while it serves.
+    /// Show or form a cluster, and add or remove nodes.
     Cluster {
         #[command(subcommand)]
         command: cluster::Command,
@@ -181,7 +180,7 @@ enum Command {
         #[command(flatten)]
         format: Format,
     },
-    /// List the VIPs, move one, keep it on its node, or explain its placement.
+    /// List the VIPs, move one, or explain where it is placed.
     Vip {
         #[command(subcommand)]
         command: operator::VipCommand,
@@ -236,11 +235,11 @@ enum Command {
     ///
     /// This works without a running daemon, and without root as far as possible.
     Report(report::Options),
-    /// Convert the configuration of another program to `lvsd.toml`, and print it.
+    /// Print the configuration of another program as `lvsd.toml`.
     ///
     /// What lvsd does not support is listed on standard error, with an alternative. Exit status: 0 complete, 2 incomplete, 1 error.
     Import(import::Options),
-    /// Replace another program by lvsd, without an interruption for clients.
+    /// Replace another program by lvsd while clients are served.
     ///
     /// lvsd takes over the services and addresses that the program has added. For a cluster, run this on the director that has the imported
     /// file: it prints a command for each other machine, and then switches all of them. If all machines have the file and the keys, run it
@@ -305,7 +304,7 @@ pub(crate) fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         dispatch(socket, node, command)
     };
     result.unwrap_or_else(|error| {
-        log::print_error(&format!("{error:#}"));
+        output::print_error(&error);
         ExitCode::FAILURE
     })
 }

@@ -140,7 +140,7 @@ impl StatusApi {
         let now = (self.clock)();
         let text = match view {
             View::Object { object, .. } => {
-                text::explain(status, object, &self.events.latest_of_all_starts(), now)
+                text::explain(status, object, &self.events.latest_of_all_starts(), now, Style::default())
             }
             _ => Ok(text::render(status, now, Style::default())),
         };

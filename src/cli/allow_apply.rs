@@ -1,7 +1,6 @@
 //! `lvsd allow-apply`: has the daemon pin the keys of all nodes, and lets its systemd unit replace the configuration file.
 
 use std::fs;
-use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -14,7 +13,7 @@ use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::sys::statvfs::{FsFlags, statvfs};
 
 use super::client::converse;
-use super::output::{exit_status, print_json};
+use super::output::{exit_status, print_json, print_message, print_remark};
 use super::systemd::{property, systemctl};
 
 /// The unit of a witness gets no write access, since a witness keeps the received file in its state directory.
@@ -67,9 +66,9 @@ pub(super) fn allow_apply(socket: &Path, options: Options) -> anyhow::Result<Exi
     if json {
         print_json(&reply)?;
     } else if reply.done {
-        writeln!(io::stdout(), "{}", reply.message)?;
+        print_message(&reply.message)?;
     } else {
-        eprintln!("{}", reply.message);
+        print_remark(&reply.message);
     }
     Ok(exit_status(reply.done))
 }

@@ -1,19 +1,19 @@
 //! `lvsd apply`, `lvsd rollback`, `lvsd confirm` and `lvsd history`.
 
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
+use jiff::Timestamp;
 use lvsd::api::{ApplyQuery, Reply};
 use lvsd::config::{MAX_BYTES, read_limited};
 use lvsd::rollout::{ApplyReport, History, NodePlan, Version};
-use lvsd::support::format::{instant, printable};
+use lvsd::support::format::{instant, printable, short_age};
 
 use super::client::{converse, is_interrupted};
-use super::output::{Format, exit_status, print_json};
+use super::output::{Format, exit_status, print_json, print_listing, print_message, style};
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an option of the command")]
@@ -114,7 +114,7 @@ fn change(
             writeln!(out, "  {line}")?;
         }
     }
-    write!(io::stdout(), "{}", printable(&out))?;
+    print_listing(&printable(&out))?;
     conclude(report.done, &report.message)
 }
 
@@ -127,7 +127,7 @@ fn plan_text(plan: &NodePlan) -> String {
 
 fn conclude(is_done: bool, message: &str) -> anyhow::Result<ExitCode> {
     ensure!(is_done, printable(message));
-    writeln!(io::stdout(), "{}", printable(message))?;
+    print_message(printable(message))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -161,6 +161,7 @@ pub(super) fn history(socket: &Path, format: Format) -> anyhow::Result<ExitCode>
         return Ok(ExitCode::SUCCESS);
     }
 
+    let is_terminal = style().width.is_some();
     let mut out = String::new();
     for version in &history.versions {
         let Version { number, origin, at, user, node, comment, differences, .. } = version;
@@ -170,7 +171,9 @@ pub(super) fn history(socket: &Path, format: Format) -> anyhow::Result<ExitCode>
             Some(_) => "",
         };
         let by_user = user.as_ref().map_or_default(|name| format!(" by {name}"));
-        writeln!(out, "version {}{remark}  {}  {origin}{by_user} on {node}", version.name(), instant(*at))?;
+        let time =
+            if is_terminal { format!("{} ago", short_age(Timestamp::now(), *at)) } else { instant(*at) };
+        writeln!(out, "version {}{remark}  {time}  {origin}{by_user} on {node}", version.name())?;
         for line in comment.as_deref().unwrap_or_default().lines() {
             writeln!(out, "  # {line}")?;
         }
@@ -178,6 +181,6 @@ pub(super) fn history(socket: &Path, format: Format) -> anyhow::Result<ExitCode>
             writeln!(out, "  {difference}")?;
         }
     }
-    write!(io::stdout(), "{}", printable(&out))?;
+    print_listing(&printable(&out))?;
     Ok(ExitCode::SUCCESS)
 }

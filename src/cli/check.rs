@@ -4,7 +4,7 @@ mod sources;
 
 use std::collections::BTreeSet;
 use std::env;
-use std::io::{self, Write};
+use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 use std::process::ExitCode;
@@ -24,30 +24,29 @@ use lvsd::reconcile::paths::Paths;
 use lvsd::reconcile::state::PathSlots;
 use lvsd::support::format::{count, error_text};
 
-use super::output::{JsonDiagnostic, exit_status, print_validation};
+use super::output::{JsonDiagnostic, exit_status, print_message, print_remark, print_text, print_validation};
 
 /// Prints a summary or the configuration, and warnings; or the problems of the file. Does not change the system.
 pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
     match super::load_discovered(&super::this_node(node), path) {
         Ok((config, lookups)) => {
-            let text = if print {
-                formats::print::print(&config)
-            } else {
-                format!("{}: {}\n", path.display(), summary(&config))
-            };
             // Ignore write errors: standard output may be closed.
-            let _ = io::stdout().write_all(text.as_bytes());
+            let _ = if print {
+                print_text(&formats::print::print(&config))
+            } else {
+                print_message(format_args!("{}: {}", path.display(), summary(&config)))
+            };
             let Diagnostics { errors, warnings } = examine(&config, &lookups);
             for warning in warnings {
-                let _ = writeln!(io::stderr(), "{}: warning: {warning}", path.display());
+                print_remark(format_args!("{}: warning: {warning}", path.display()));
             }
             for problem in &errors {
-                let _ = writeln!(io::stderr(), "{problem}");
+                print_remark(problem);
             }
             exit_status(is_valid(&config, &errors))
         }
         Err(report) => {
-            let _ = writeln!(io::stderr(), "{}", report.with_excerpts(super::colour(&io::stderr())));
+            print_remark(report.with_excerpts(super::colour(&io::stderr())));
             ExitCode::FAILURE
         }
     }

@@ -24,11 +24,17 @@ use serde::Serialize;
 
 use super::client::{TIMEOUT, converse, within};
 use super::names;
-use super::output::print_json;
+use super::output::{print_json, print_remark, style};
 use index::Index;
 
 /// How many names a message lists.
 const MAX_NAMES: usize = 20;
+const TITLES: [&str; 8] =
+    ["service", "realserver", "client", "protocol", "vip", "destination", "state", "expires"];
+/// The columns that a narrow terminal omits, in this order.
+const OPTIONAL: [&str; 5] = ["vip", "destination", "protocol", "expires", "service"];
+/// The space between two columns.
+const GAP: usize = 2;
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -102,20 +108,21 @@ pub(super) fn connections(socket: &Path, mut options: Options) -> anyhow::Result
     let listing = options.list(&names).with_context(|| format!("read {CONNECTIONS}"))?;
     if !listing.standby_for.is_empty() {
         let services = listed(&listing.standby_for, MAX_NAMES);
-        eprintln!(
+        print_remark(format_args!(
             "note: this director does not forward for {services}, and has at most copies; `lvsd status` shows who has the vip"
-        );
+        ));
     }
     if !listing.complete {
-        eprintln!(
-            "note: the table is large or changes quickly, so the kernel may have skipped single connections"
+        print_remark(
+            "note: the table is large or changes quickly, so the kernel may have skipped single connections",
         );
     }
     if listing.connections.is_empty() && listing.omits_closed && !options.json {
-        eprintln!("note: there are only closed and half-closed connections; --all lists them");
+        print_remark("note: there are only closed and half-closed connections; --all lists them");
     }
 
-    let printed = if options.json { print_json(&listing) } else { print_table(&listing.connections) };
+    let printed =
+        if options.json { print_json(&listing) } else { print_table(&listing.connections, style().width) };
     // A reader such as `head` closes the pipe when it has enough.
     if let Err(error) = printed
         && !is_broken_pipe(&error)
@@ -229,15 +236,18 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn cells(&self) -> [String; 8] {
+    /// A terminal may lack the columns of addresses, so there an address replaces an unknown name.
+    fn cells(&self, is_terminal: bool) -> [String; 8] {
         let or_dash = |text: Option<&str>| text.unwrap_or("-").to_owned();
+        let vip = or_dash(self.vip.map(|vip| vip.to_string()).as_deref());
+        let destination = self.destination.to_string();
         [
-            or_dash(self.service),
-            or_dash(self.realserver),
+            or_dash(self.service.or_else(|| is_terminal.then_some(vip.as_str()))),
+            or_dash(self.realserver.or_else(|| is_terminal.then_some(destination.as_str()))),
             self.client.to_string(),
             or_dash(self.protocol),
-            or_dash(self.vip.map(|vip| vip.to_string()).as_deref()),
-            self.destination.to_string(),
+            vip,
+            destination,
             self.state.clone(),
             format!("{}s", self.expires_seconds),
         ]
@@ -245,22 +255,60 @@ impl<'a> Connection<'a> {
 }
 
 /// Formats each line twice, instead of keeping the text of millions of connections for the widths.
-fn print_table(connections: &[Connection<'_>]) -> anyhow::Result<()> {
-    let titles = ["service", "realserver", "client", "protocol", "vip", "destination", "state", "expires"];
-    let rows = || std::iter::once(titles.map(str::to_owned)).chain(connections.iter().map(Connection::cells));
-    let mut widths = titles.map(str::len);
+fn print_table(connections: &[Connection<'_>], width: Option<usize>) -> anyhow::Result<()> {
+    let cells = |connection: &Connection<'_>| connection.cells(width.is_some());
+    let rows = || std::iter::once(TITLES.map(str::to_owned)).chain(connections.iter().map(cells));
+    let mut widths = TITLES.map(str::len);
     for row in rows() {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = cell.len().max(*width);
         }
     }
+    let shown = fit(widths, width.unwrap_or(usize::MAX));
 
     let mut out = BufWriter::new(io::stdout().lock());
-    for [cells @ .., last] in rows() {
-        for (cell, width) in cells.iter().zip(widths) {
-            write!(out, "{cell:width$}  ")?;
+    for row in rows() {
+        let mut padding = 0;
+        for (cell, width) in row.iter().zip(shown) {
+            let Some(width) = width else { continue };
+            write!(out, "{:padding$}{cell}", "")?;
+            padding = width - cell.len() + GAP;
         }
-        writeln!(out, "{last}")?;
+        writeln!(out)?;
     }
     Ok(out.flush()?)
+}
+
+/// Omits columns until the others fit, and returns the widths of those that stay.
+fn fit(widths: [usize; 8], available: usize) -> [Option<usize>; 8] {
+    let mut shown = widths.map(Some);
+    for title in OPTIONAL {
+        let needed = shown.iter().flatten().map(|width| width + GAP).sum::<usize>() - GAP;
+        if needed > available
+            && let Some((_, width)) = TITLES.iter().zip(&mut shown).find(|(it, _)| **it == title)
+        {
+            *width = None;
+        }
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_narrow_terminal_keeps_realserver_client_and_state() {
+        let titles = |client, available| {
+            let shown = fit([7, 10, client, 8, 15, 15, 11, 7], available);
+            TITLES
+                .into_iter()
+                .zip(shown)
+                .filter_map(|(title, width)| width.and(Some(title)))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(titles(21, 120), TITLES);
+        assert_eq!(titles(21, 80), ["service", "realserver", "client", "protocol", "state", "expires"]);
+        assert_eq!(titles(47, 80), ["realserver", "client", "state"]);
+    }
 }

@@ -12,6 +12,7 @@ use lvsd::support::format::printable;
 use serde::Serialize;
 
 use super::client::Daemon;
+use super::output::print_remark;
 
 const PAUSE: Duration = Duration::from_secs(5);
 
@@ -46,13 +47,13 @@ async fn pause(warnings: &[String]) {
         return;
     }
     for warning in warnings.iter().take(MAX_WARNINGS) {
-        eprintln!("warning: {}", printable(warning));
+        print_remark(format_args!("warning: {}", printable(warning)));
     }
     if warnings.len() > MAX_WARNINGS {
-        eprintln!("and {} more", warnings.len() - MAX_WARNINGS);
+        print_remark(format_args!("and {} more", warnings.len() - MAX_WARNINGS));
     }
-    eprintln!("Continuing in {} seconds. Press Ctrl-C to change nothing.", PAUSE.as_secs());
+    print_remark(format_args!("Continuing in {} seconds. Press Ctrl-C to change nothing.", PAUSE.as_secs()));
     tokio::time::sleep(PAUSE).await;
     // The command can take seconds, during which Ctrl-C would seem to have worked.
-    eprintln!("Continuing now.");
+    print_remark("Continuing now.");
 }

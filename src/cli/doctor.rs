@@ -1,6 +1,5 @@
 //! `lvsd doctor`.
 
-use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -9,26 +8,31 @@ use lvsd::api::DoctorQuery;
 use lvsd::doctor::{managers, processes};
 use lvsd::status::{Diagnosis, Status, text};
 use lvsd::support::events::Event;
-use lvsd::support::format::printable_json;
 
 use super::client::{Daemon, converse};
+use super::output::{print_json, print_text, style};
 
 #[derive(Args)]
 pub(super) struct Options {
     /// Examine only the realservers of this service.
     service: Option<String>,
+    /// Also print the notes about lvsd's own kernel settings, as in a pipe.
+    #[arg(short, long, conflicts_with = "json")]
+    all: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
-pub(super) fn doctor(socket: &Path, Options { service, json }: Options) -> anyhow::Result<ExitCode> {
+pub(super) fn doctor(socket: &Path, Options { service, all, json }: Options) -> anyhow::Result<ExitCode> {
     let (diagnosis, _) = converse(socket, async |daemon| examine(daemon, service).await)?;
-    let mut out = io::stdout().lock();
+    let style = style();
     if json {
-        writeln!(out, "{}", printable_json(&serde_json::to_string(&diagnosis)?))?;
+        print_json(&diagnosis)?;
+    } else if style.width.is_some() && !all {
+        print_text(&text::diagnosis::render_short(&diagnosis, style))?;
     } else {
-        write!(out, "{}", text::diagnosis(&diagnosis, super::colour(&io::stdout())))?;
+        print_text(&text::diagnosis::render(&diagnosis, style))?;
     }
     Ok(if diagnosis.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
 }

@@ -25,6 +25,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::{Daemon, converse, within};
 use super::doctor::examine;
+use super::output::{print_listing, print_remark, style_of};
 
 /// The timeout for a command to the daemon, which answers a VIP move within about 28 s.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -72,7 +73,7 @@ pub(super) fn drill(socket: &Path, options: &Options) -> anyhow::Result<ExitCode
     if options.json {
         writeln!(io::stdout(), "{}", printable_json(&serde_json::to_string(&report)?))?;
     } else {
-        write!(io::stdout(), "{report}")?;
+        print_listing(&report.to_string())?;
     }
     Ok(if report.is_lossless() { ExitCode::SUCCESS } else { ExitCode::from(2) })
 }
@@ -111,9 +112,9 @@ async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<DrillReport> 
     if let Err(error) = restore(daemon, vip).await {
         let undo = match &vip.moved_to {
             Some(node) => format!("move {}", operands(&[&name, &node])),
-            None => format!("release {}", operand(&name)),
+            None => format!("unmove {}", operand(&name)),
         };
-        eprintln!("the drill could not undo its moves; run `lvsd vip {undo}` on any node");
+        print_remark(format_args!("the drill could not undo its moves; run `lvsd vip {undo}` on any node"));
         return Err(moves.err().unwrap_or(error));
     }
     Ok(DrillReport { vip: name.clone(), server: target.server, moves: moves? })
@@ -207,7 +208,7 @@ async fn predict_loss(
     diagnosis.findings.retain(|finding| predicts_loss(finding, status, &options.vip));
     diagnosis.skipped.clear();
     if !diagnosis.findings.is_empty() {
-        eprintln!("{}", text::diagnosis(&diagnosis, super::colour(&io::stderr())));
+        eprintln!("{}", text::diagnosis::render(&diagnosis, style_of(&io::stderr())));
         return Ok(Some("clients would probably lose connections".to_owned()));
     }
 

@@ -1,6 +1,6 @@
 //! `lvsd events`.
 
-use std::io::{self, IsTerminal as _, Write};
+use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -12,10 +12,12 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use lvsd::api::{EventLevel, EventQuery};
 use lvsd::config::parse_duration;
+use lvsd::status::text::events::EventRows;
 use lvsd::support::events::Event;
 use lvsd::support::format::{printable, printable_json};
 
 use super::client::{self, Daemon};
+use super::output::{print_message, style};
 
 const PATH: &str = "/v1/events";
 
@@ -27,7 +29,7 @@ pub(super) struct Options {
     /// Print JSON, one object per line.
     #[arg(long)]
     json: bool,
-    /// Also print the events from before the daemon's last start. Each filter implies this.
+    /// Also print routine events, and those from before the daemon's last start. Each filter implies this.
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]
@@ -93,15 +95,17 @@ fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp, &'static str> {
 /// The command filters by itself, so that the filters also work with the daemon of an earlier release.
 pub(super) fn events(socket: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     let mut selection = options.selection()?;
-    let has_notes = !options.json && io::stdout().is_terminal();
+    let is_terminal = !options.json && style().width.is_some();
+    let hides_routine = is_terminal && !selection.all;
+    let mut rows = EventRows::new(style());
     client::converse(socket, async |daemon| {
-        let mut events = if selection.all || has_notes {
+        let mut events = if selection.all || is_terminal {
             of_all_starts(daemon).await?
         } else {
             daemon.get(PATH, &()).await?
         };
-        if has_notes && let Some(note) = note(&selection, &events) {
-            writeln!(io::stdout(), "-- {note} --")?;
+        if is_terminal && let Some(note) = note(&selection, &events) {
+            print_message(format_args!("-- {note} --"))?;
         }
 
         let mut next = EventQuery { wait: true, ..EventQuery::default() };
@@ -114,12 +118,17 @@ pub(super) fn events(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
             }
             let mut out = io::stdout().lock();
             for event in selection.select(events) {
-                if has_notes && printed_start.is_some() && printed_start != event.earlier_start {
+                if hides_routine && event.is_routine() {
+                    continue;
+                }
+                if is_terminal && printed_start.is_some() && printed_start != event.earlier_start {
                     writeln!(out, "-- lvsd restarted --")?;
                 }
                 printed_start = event.earlier_start;
                 if options.json {
                     writeln!(out, "{}", printable_json(&serde_json::to_string(&event)?))?;
+                } else if is_terminal {
+                    write!(out, "{}", rows.format(&event))?;
                 } else {
                     writeln!(out, "{}", line(&event))?;
                 }
@@ -139,8 +148,13 @@ pub(super) fn events(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
 fn note(selection: &EventQuery, events: &[Event]) -> Option<String> {
     let oldest = events.first()?;
     if !selection.all {
-        let note = "`lvsd events --all` also prints the events before this start";
-        return oldest.earlier_start.is_some().then(|| note.to_owned());
+        let hidden = match (events.iter().any(Event::is_routine), oldest.earlier_start.is_some()) {
+            (true, true) => "routine events, and those before this start",
+            (true, false) => "routine events",
+            (false, true) => "the events before this start",
+            (false, false) => return None,
+        };
+        return Some(format!("`lvsd events --all` adds {hidden}"));
     }
 
     let begin = format!("lvsd has the events since {:.0}; see the log for older ones", oldest.at);
@@ -163,7 +177,7 @@ pub(super) async fn of_all_starts(daemon: &Daemon) -> anyhow::Result<Vec<Event>>
     }
 }
 
-/// Formats an event for the terminal. The event is sanitised, since it may contain text from a realserver.
+/// Formats an event for a pipe. The event is sanitised, since it may contain text from a realserver.
 fn line(event: &Event) -> String {
     let Event { at, kind, object, what, cause, .. } = event;
     let what: Vec<_> = what.lines().map(printable).collect();

@@ -2,13 +2,15 @@
 
 mod lookup;
 
+use std::ffi::OsStr;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use clap::Args;
+use clap::builder::{NonEmptyStringValueParser, PossibleValue, TypedValueParser};
+use clap::{Arg, Args, Command, ValueEnum as _};
 use jiff::Timestamp;
 use lvsd::api::ExplainQuery;
 use lvsd::cluster::cib::explanation::Explanation;
@@ -23,25 +25,50 @@ use lvsd::support::events::Event;
 use lvsd::support::format::printable_json;
 use lvsd::support::object::Object;
 use serde_json::{Value, json};
+use strum::VariantArray as _;
 
 use super::client::{Daemon, TIMEOUT, converse, within};
 use super::events::of_all_starts;
 use super::names;
-use super::output::{self, Format, print_json};
+use super::output::{self, Format, print_json, print_listing, print_message, print_text};
 
 /// How long `lvsd explain` waits for the requests of failed checks.
 const CHECKS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 pub(super) struct Options {
-    kind: SubjectKind,
+    /// The kind of the object: service, realserver, vip or node. A name or an address alone selects the objects of all kinds.
+    #[arg(value_name = "KIND", value_parser = KindOrName, hide_possible_values = true)]
+    kind: String,
     /// The name. A realserver can be written with its service, as SERVICE/REALSERVER, or as an address.
-    name: String,
+    #[arg(required_if_eq_any = SubjectKind::VARIANTS.iter().map(|kind| ("kind", kind.into_str())))]
+    name: Option<String>,
     /// The name of the realserver, if NAME is its service.
     realserver: Option<String>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
+}
+
+/// Accepts any word, and offers the kinds for completion.
+#[derive(Clone)]
+struct KindOrName;
+
+impl TypedValueParser for KindOrName {
+    type Value = String;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        argument: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<String, clap::Error> {
+        NonEmptyStringValueParser::new().parse_ref(command, argument, value)
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        Some(Box::new(SubjectKind::VARIANTS.iter().map(|kind| PossibleValue::new(kind.into_str()))))
+    }
 }
 
 #[derive(Args)]
@@ -61,6 +88,11 @@ pub(super) fn explain(
     socket: &Path,
     Options { kind, name, realserver, json }: Options,
 ) -> anyhow::Result<ExitCode> {
+    let (Ok(kind), Some(name)) = (SubjectKind::from_str(&kind, false), name.clone()) else {
+        let words: Vec<String> = [Some(kind), name, realserver].into_iter().flatten().collect();
+        by_name(socket, &words, Format { json }, output::style())?;
+        return Ok(ExitCode::SUCCESS);
+    };
     ensure!(
         realserver.is_none() || kind == SubjectKind::Realserver,
         "a {} has only one name; leave the last word out",
@@ -141,7 +173,7 @@ fn print_explanations(
         if status.cluster.is_some()
             && let Some(vip) = subjects.iter().find(|subject| subject.kind == SubjectKind::Vip)
         {
-            print_pointer(&format!("To compare the directors: lvsd vip explain {}", operand(&vip.name)))?;
+            print_pointer(&format!("To compare the directors: `lvsd vip explain {}`", operand(&vip.name)))?;
         }
     }
     Ok(health)
@@ -150,7 +182,7 @@ fn print_explanations(
 /// Names a related command on a terminal. Scripts get the released output.
 fn print_pointer(text: &str) -> io::Result<()> {
     if io::stdout().is_terminal() {
-        writeln!(io::stdout(), "\n{text}")?;
+        print_message(format_args!("\n{text}"))?;
     }
     Ok(())
 }
@@ -234,7 +266,7 @@ pub(super) fn vips(socket: &Path, VipOptions { vip, without, json }: VipOptions)
     }
 
     let subject = Subject { kind: SubjectKind::Vip, name: vip.as_deref().unwrap_or("NAME").to_owned() };
-    let pointer = format!("For state, problems and events: {}", subject.command());
+    let pointer = format!("For state, problems and events: `{}`", subject.command());
 
     // Skip the placement query if it cannot apply: it needs a cluster and a failover VIP.
     let has_placed = status.cluster.is_some() && !status.vips.is_empty();
@@ -257,8 +289,10 @@ pub(super) fn vips(socket: &Path, VipOptions { vip, without, json }: VipOptions)
         let all = placed.iter().map(ToString::to_string).chain(routed.iter().map(explain_routed_vip));
         all.collect::<Vec<_>>().join("\n")
     };
-    io::stdout().write_all(text.as_bytes())?;
-    if !json {
+    if json {
+        print_text(&text)?;
+    } else {
+        print_listing(&text)?;
         print_pointer(&pointer)?;
     }
     Ok(ExitCode::SUCCESS)

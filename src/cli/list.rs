@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::client::fetch_status;
-use super::output::{Format, print_json, print_text, style};
+use super::output::{Format, print_json, print_remark, print_text, style};
 
 const NO_CLUSTER: &str = "this director is in no cluster; `lvsd cluster init` forms one";
 
@@ -82,7 +82,7 @@ pub(super) fn realservers(
 /// The reason for an empty list goes to standard error, so that a pipe gets only rows.
 fn print_list(list: &str, why_empty: &str) -> io::Result<()> {
     if list.is_empty() {
-        eprintln!("{why_empty}");
+        print_remark(why_empty);
     }
     match print_text(list) {
         // A reader such as `head` has seen enough.

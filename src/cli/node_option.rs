@@ -13,6 +13,7 @@ use lvsd::{cluster, rollout};
 use serde::Deserialize;
 
 use super::client::{self, Daemon};
+use super::output::print_remark;
 
 /// The daemon answers with its last status long before this time.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,10 +63,10 @@ impl<'a> Invocation<'a> {
         };
         if own_names.iter().any(|name| is_named(name, node)) {
             if self.name.starts_with("vip ") && self.lacks_target() {
-                eprintln!(
+                print_remark(format_args!(
                     "warning: --node is not the argument NODE; for that, run `{}`",
                     self.suggested_command(node)
-                );
+                ));
             }
             return Ok(());
         }
@@ -82,7 +83,7 @@ impl<'a> Invocation<'a> {
         if usage == Use::Refuse {
             bail!("{advice}\nnothing was changed");
         }
-        eprintln!("warning: {advice}");
+        print_remark(format_args!("warning: {advice}"));
         Ok(())
     }
 

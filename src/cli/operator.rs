@@ -25,7 +25,7 @@ use lvsd::support::format::printable;
 use serde::Serialize;
 
 use super::client::{self, converse};
-use super::output::{Format, exit_status, print_json};
+use super::output::{Format, exit_status, print_json, print_message, print_remark};
 use super::{countdown, drill, explain, list};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ pub(super) struct NodeName {
 pub(super) enum VipCommand {
     /// List the VIPs with their owners.
     List,
-    /// Move a VIP to another node. It stays there until `lvsd vip release`.
+    /// Move a VIP to another node. It stays there until `lvsd vip unmove`.
     Move {
         /// The name of the VIP.
         vip: String,
@@ -200,7 +200,7 @@ async fn show_progress(daemon: &client::Daemon) -> Infallible {
             .filter_map(|node| Some(format!("{} is not ready: {}", node.name, node.not_ready.as_ref()?)))
             .collect();
         for line in lines.iter().filter(|line| !shown.contains(*line)) {
-            eprintln!("{}", printable(line));
+            print_remark(printable(line));
         }
         shown = lines;
     }
@@ -216,10 +216,11 @@ fn print_as(format: Format, reply: &Reply) -> anyhow::Result<ExitCode> {
 
 pub(super) fn print(reply: &Reply) -> ExitCode {
     if reply.done {
-        println!("{}", reply.message);
+        // The command has succeeded, also if nobody reads its result.
+        let _ = print_message(&reply.message);
         ExitCode::SUCCESS
     } else {
-        eprintln!("{}", reply.message);
+        print_remark(&reply.message);
         ExitCode::FAILURE
     }
 }

@@ -1,7 +1,8 @@
 //! `lvsd plan`.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::fmt::Write as _;
+use std::io;
 use std::path::{self, Path};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -22,7 +23,7 @@ use lvsd::reconcile::state::{self, Found, State, Store};
 use lvsd::reconcile::{self, Observed};
 use lvsd::{cluster, daemon};
 
-use super::output::print_json;
+use super::output::{print_json, print_listing, print_remark};
 use super::{File, check, client, colour, file_error, load_discovered, this_node};
 
 /// The daemon can take 30 s to read the file, and a reload before it can take as long and then wait for its disk.
@@ -99,8 +100,8 @@ fn exit_code(planned: &Planned) -> ExitCode {
     })
 }
 
-fn print(planned: &Planned) -> io::Result<()> {
-    let mut out = io::stdout().lock();
+fn print(planned: &Planned) -> anyhow::Result<()> {
+    let mut out = String::new();
     for difference in &planned.differences {
         writeln!(out, "{difference}")?;
     }
@@ -115,8 +116,9 @@ fn print(planned: &Planned) -> io::Result<()> {
             write!(out, "{trial}")?;
         }
     }
+    print_listing(&out)?;
     for note in &planned.notes {
-        let _ = writeln!(io::stderr(), "note: {note}");
+        print_remark(format_args!("note: {note}"));
     }
     Ok(())
 }
@@ -139,7 +141,7 @@ pub(super) async fn without_daemon(config: Config, role: Role, try_checks: bool)
 
     let config = if is_witness { config.for_witness() } else { config };
     for warning in check::host_warnings(&config) {
-        let _ = writeln!(io::stderr(), "warning: {warning}");
+        print_remark(format_args!("warning: {warning}"));
     }
     let mut health = HealthTracker::default();
     let is_known = |service: &_, endpoint| state.has_realserver(service, endpoint);

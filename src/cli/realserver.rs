@@ -15,7 +15,7 @@ use lvsd::support::format::printable;
 
 use super::client::{Daemon, converse};
 use super::countdown;
-use super::output::{Format, exit_status, print_json};
+use super::output::{Format, exit_status, print_json, print_message, print_remark};
 use super::{list, names};
 use wait::{Goal, Wait};
 
@@ -212,13 +212,13 @@ impl Action {
             daemon.post_as_user("/v1/realserver", &query, Vec::new()).await?;
         if !json {
             if done {
-                println!("{message}");
+                print_message(&message)?;
             } else {
-                eprintln!("{message}");
+                print_remark(&message);
             }
         }
         for warning in &warnings {
-            eprintln!("warning: {warning}");
+            print_remark(format_args!("warning: {warning}"));
         }
 
         let waited = match wait {
@@ -230,7 +230,7 @@ impl Action {
                 &serde_json::json!({ "done": done, "message": message, "warnings": warnings, "wait": waited }),
             )?;
         } else if let Some(waited) = &waited {
-            println!("{}", printable(&waited.message));
+            print_message(printable(&waited.message))?;
         }
         let has_timed_out = waited.is_some_and(|waited| !waited.done);
         Ok(if has_timed_out { ExitCode::from(2) } else { exit_status(done) })

@@ -1,7 +1,7 @@
 //! `lvsd reload`.
 
 use std::env;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use lvsd::support::format::printable;
 use lvsd::support::log;
 
 use super::client::{Daemon, TIMEOUT, converse, within};
-use super::output::{exit_status, print_json};
+use super::output::{exit_status, print_json, print_listing, print_message, print_remark};
 
 /// How long the command waits for first results. A broken path through the VIP shows after 12 to 20 s.
 const CHECKS_TIMEOUT: Duration = Duration::from_secs(25);
@@ -44,22 +44,21 @@ pub(super) fn reload(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
         }
     }
 
-    let mut out = io::stdout().lock();
     if options.json {
         print_json(&reply)?;
     } else if reply.done {
         for difference in &reply.differences {
-            writeln!(out, "{difference}")?;
+            print_listing(&format!("{difference}\n"))?;
         }
-        writeln!(out, "{}", reply.message)?;
+        print_message(&reply.message)?;
         // The reload has succeeded, so nothing that follows changes the exit status.
-        if out.is_terminal()
+        if io::stdout().is_terminal()
             && let Err(error) = converse(socket, report_first_checks)
         {
-            eprintln!("note: the first results of the checks are unknown: {error:#}");
+            print_remark(format_args!("note: the first results of the checks are unknown: {error:#}"));
         }
     } else {
-        eprintln!("{}", reply.message);
+        print_remark(&reply.message);
     }
     Ok(exit_status(reply.done))
 }
@@ -67,10 +66,9 @@ pub(super) fn reload(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
 async fn report_first_checks(daemon: &Daemon) -> anyhow::Result<()> {
     let deadline = Instant::now() + CHECKS_TIMEOUT;
     let ask = || within(TIMEOUT, daemon.get::<ReloadChecks>("/v1/reload/checks", &()));
-    let mut out = io::stdout();
     let mut checks = ask().await?;
     if checks.running {
-        writeln!(out, "the file is active; waiting for its first checks (Ctrl-C ends only the wait)")?;
+        print_message("the file is active; waiting for its first checks (Ctrl-C ends only the wait)")?;
     }
     while checks.running && Instant::now() < deadline {
         tokio::time::sleep(CHECKS_PAUSE).await;
@@ -78,10 +76,10 @@ async fn report_first_checks(daemon: &Daemon) -> anyhow::Result<()> {
     }
 
     for line in checks.results.iter().chain(&checks.remedy) {
-        writeln!(out, "{}", printable(line))?;
+        print_listing(&(printable(line) + "\n"))?;
     }
     if checks.running {
-        writeln!(out, "some checks have no result yet; see `lvsd status`")?;
+        print_message("some checks have no result yet; see `lvsd status`")?;
     }
     Ok(())
 }

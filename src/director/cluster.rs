@@ -526,12 +526,10 @@ fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, Object, Stri
         Notice::HeartbeatLate(id, silence) => {
             (Kind::HeartbeatLate, node(id), format!("was silent for {} ms", silence.as_millis()))
         }
-        Notice::Elected(id, term) => {
-            (Kind::DcElected, node(id), format!("is the designated coordinator of term {}", term.0))
-        }
-        Notice::Quorum(true) => (Kind::QuorumGained, "cluster".into(), "a majority has a DC".to_owned()),
+        Notice::Elected(id, term) => (Kind::DcElected, node(id), format!("is the leader of term {}", term.0)),
+        Notice::Quorum(true) => (Kind::QuorumGained, "cluster".into(), "a majority has a leader".to_owned()),
         Notice::Quorum(false) => {
-            (Kind::QuorumLost, "cluster".into(), "no majority with a DC is heard".to_owned())
+            (Kind::QuorumLost, "cluster".into(), "no majority with a leader is heard".to_owned())
         }
         Notice::Placed { vip: id, from, to, reason } => {
             let from = from.map_or_default(|from| format!("from {} ", names.node(from)));
@@ -568,7 +566,7 @@ fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, Object, Stri
             (Kind::CibChanged, "cib".into(), format!("changed to {id} ({digest})"))
         }
         Notice::DocumentRejected(id, ref error) => {
-            (Kind::CibRejected, "cib".into(), format!("cannot read {id}, which the DC proposed: {error}"))
+            (Kind::CibRejected, "cib".into(), format!("cannot read {id}, which the leader proposed: {error}"))
         }
         Notice::DeclarationRejected(ref error) => (
             Kind::CibRejected,

@@ -181,7 +181,7 @@ fn a_name_selects_an_object_of_any_kind() {
             ("service http", 0, "service http  up"),
             ("192.0.2.5:80", 0, "service http  up"),
             ("http 10.0.0.1", 0, "realserver http/10.0.0.1  up"),
-            ("192.0.2.5", 2, "vip web  here"),
+            ("192.0.2.5", 2, "vip web  on a"),
             ("a", 2, "node a  online"),
             ("a b c", 1, "name only one object"),
             ("mail", 2, "vip mail  no owner"),
@@ -191,7 +191,13 @@ fn a_name_selects_an_object_of_any_kind() {
             let (code, stdout, stderr) = run(socket, &format!("status {name}"));
             assert_eq!(code, Some(expected), "{name}: {stderr}");
             assert!(stdout.starts_with(part) || stderr.contains(part), "{stdout}{stderr}");
+
+            // The health of the object does not count for `lvsd explain`.
+            let (code, stdout, stderr) = run(socket, &format!("explain {name}"));
+            assert_eq!(code, Some(expected % 2), "{name}: {stderr}");
+            assert!(stdout.starts_with(part) || stderr.contains(part), "{stdout}{stderr}");
         }
+        assert_eq!(run(socket, "explain service").0, Some(2), "a kind needs a name");
     });
 }
 

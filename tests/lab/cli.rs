@@ -4,3 +4,4 @@ pub(crate) mod ipvsadm;
 pub(crate) mod migration;
 pub(crate) mod plan;
 pub(crate) mod realserver_setup;
+mod terminal;

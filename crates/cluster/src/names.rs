@@ -80,7 +80,7 @@ impl Names {
                 format!("no director can own it; it requires the monitor {}", required.join(" and "))
             }
             PlacementReason::Unowned => "it had no owner".to_owned(),
-            PlacementReason::Dead(node) => format!("{} {has} no connection to the DC", self.node(node)),
+            PlacementReason::Dead(node) => format!("{} {has} no connection to the leader", self.node(node)),
             PlacementReason::Left(node) => format!("{} was stopped", self.node(node)),
             PlacementReason::Standby(node) => format!("{} was put into standby", self.node(node)),
             PlacementReason::Fault(node, fault) if tense == Tense::Past => {

@@ -154,6 +154,7 @@ impl DoctorRun {
             diagnosis.notes.extend(dynamic_links(&me.links));
         }
         diagnosis.notes.extend(self.exposure());
+        diagnosis.side_effects.clone_from(&self.side_effects);
         diagnosis.notes.extend(self.load_warnings());
         Some(diagnosis)
     }

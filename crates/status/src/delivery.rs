@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 use jiff::Timestamp;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use support::object::Object;
 
 use super::cluster::{Cluster, Node, NodeState};
@@ -111,6 +111,8 @@ pub struct Deliveries<'a> {
     unowned: FxHashMap<&'a str, Timestamp>,
     /// The VIPs whose owner cannot add all addresses, each with the addresses that it is known to lack.
     incomplete: FxHashMap<&'a str, Vec<IpAddr>>,
+    /// The VIPs that a director may serve whose counters are missing.
+    uncounted: FxHashSet<&'a str>,
     cluster: Option<&'a Cluster>,
 }
 
@@ -136,6 +138,7 @@ impl<'a> Deliveries<'a> {
         let unowned = status.vips.iter().filter(|vip| vip.owner.is_none() && vip.unmanaged_at.is_none());
         let incomplete = status.vips.iter().filter(|vip| vip.is_incomplete());
         Self {
+            uncounted: uncounted_vips(status, &vips),
             vips,
             incomplete: incomplete.map(|vip| (vip.name.as_str(), missing_addresses(vip))).collect(),
             nearest: nearest.unwrap_or(Location::Here),
@@ -212,21 +215,34 @@ impl<'a> Deliveries<'a> {
         }
     }
 
+    /// Whether a director whose counters are missing may serve the service. A sum of 0 would then claim that the service has no clients.
+    #[must_use]
+    pub fn lacks_counters(&self, service: &Service) -> bool {
+        service.vips().any(|vip| self.uncounted.contains(vip))
+    }
+
+    /// Whether the counters of a director are missing while it may serve a VIP.
+    #[must_use]
+    pub fn lacks_counters_of(&self, status: &Status, node: &Node) -> bool {
+        node.is_director() && !status.is_counted(node) && !self.uncounted.is_empty()
+    }
+
     /// How much attention a VIP needs, also for the monitors of its owner.
     pub(super) fn level(&self, vip: &Vip) -> Level {
         if vip.failing_monitor().is_some() { Level::Bad } else { self.of_vip(&vip.name).level() }
     }
 
-    /// The owner of a VIP in the same words on all directors.
-    pub(super) fn location(&self, vip: &Vip) -> (Level, String) {
-        let level = self.of_vip(&vip.name).level();
-        if level == Level::Good
-            && let Some(owner) = &vip.owner
-        {
-            return (self.level(vip), format!("on {owner}"));
+    /// The owner of a VIP in the same words on all directors and in all layouts.
+    #[must_use]
+    pub fn location(&self, vip: &Vip) -> (Level, String) {
+        let delivery = self.of_vip(&vip.name);
+        let level = delivery.level();
+        // "no owner" would invite an operator to add an address that another director may have.
+        if delivery == Delivery::Unknown && vip.owner.is_none() {
+            return (level, "owner unknown".to_owned());
         }
         let (_, location) = vip.location();
-        (level, location)
+        (if level == Level::Good { self.level(vip) } else { level }, location)
     }
 
     /// Whether a director answers for a VIP, whatever the state of its services.
@@ -241,6 +257,26 @@ impl<'a> Deliveries<'a> {
             Some(Location::Unknown) | None => Delivery::Unknown,
         }
     }
+}
+
+fn uncounted_vips<'a>(status: &'a Status, locations: &FxHashMap<&str, Location<'_>>) -> FxHashSet<&'a str> {
+    let mut uncounted = FxHashSet::default();
+    let Some(cluster) = &status.cluster else { return uncounted };
+    for vip in status.vips.iter().filter(|vip| !vip.mine) {
+        let owner = vip.owner.as_ref().and_then(|name| cluster.node(name));
+        let is_nowhere = matches!(locations.get(vip.name.as_str()), Some(Location::Nowhere));
+        if !is_nowhere && owner.is_none_or(|node| !status.is_counted(node)) {
+            uncounted.insert(vip.name.as_str());
+        }
+    }
+    for vip in &status.routed_vips {
+        let possible = vip.directors.iter().filter(|director| director.advertised != Some(false));
+        let mut nodes = possible.filter_map(|director| cluster.node(&director.node));
+        if nodes.any(|node| cluster.may_run(node) && !status.is_counted(node)) {
+            uncounted.insert(vip.name.as_str());
+        }
+    }
+    uncounted
 }
 
 /// Whether the VIP of a standalone director has a critical problem besides those of its monitors. The addresses stay on an interface that

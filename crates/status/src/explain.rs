@@ -86,7 +86,10 @@ impl fmt::Display for Subject {
 #[derive(Debug)]
 pub struct Explanation<'a> {
     pub level: Level,
+    /// The released value of the JSON.
     pub state: String,
+    /// The name of the state for people, as in `lvsd status`.
+    pub label: String,
     /// When `state` began, if this director knows that.
     pub since: Option<Timestamp>,
     /// `since`, or else the object's last recorded change. The released JSON always has a time.
@@ -110,6 +113,7 @@ impl Explanation<'_> {
         let reason = reason.to_owned();
         Self {
             level,
+            label: state.clone(),
             state,
             since: Some(since),
             last_change: since,
@@ -136,7 +140,10 @@ impl Status {
                 realservers.iter().find(|realserver| realserver.name == short_name)?.explain(now)
             }
             SubjectKind::Vip => match self.vips.iter().find(|vip| vip.name == name) {
-                Some(vip) => vip.explain(self.cluster.as_ref()),
+                Some(vip) => {
+                    let (_, label) = Deliveries::new(self).location(vip);
+                    Explanation { label, ..vip.explain(self.cluster.as_ref()) }
+                }
                 None => self.routed_vips.iter().find(|vip| vip.name == name)?.explain(),
             },
             SubjectKind::Node => {
@@ -291,7 +298,9 @@ impl Realserver {
 
 impl Vip {
     fn explain<'a>(&'a self, cluster: Option<&'a Cluster>) -> Explanation<'a> {
-        let (level, state) = self.location();
+        let (level, location) = self.location();
+        // The released JSON has its own word for a VIP that this director serves.
+        let state = if level == Level::Good { "here".to_owned() } else { location };
         let mut facts =
             vec![("addresses", self.address_texts().join(", ")), ("interface", self.interface.clone())];
         if let Some(left) = self.lease_remaining_seconds {
@@ -386,8 +395,9 @@ impl Cluster {
             let effect = if has_failed { "owns it only if no other director can" } else { "cannot own it" };
             facts.push((name.as_str(), format!("{effect}: {why}")));
         }
-        let state = node.state;
-        Explanation::new(node.level(), state.into_str(), node.since, &self.remark(node), facts)
+        let explanation =
+            Explanation::new(node.level(), node.state.into_str(), node.since, &self.remark(node), facts);
+        Explanation { label: self.state_of(node).to_owned(), ..explanation }
     }
 
     /// The nodes that can own VIPs.

@@ -150,6 +150,9 @@ pub struct Diagnosis {
     /// What this director exposes, and how lvsd's settings affect the host. Notes are no faults.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// Those of the `notes` that describe lvsd's own kernel settings.
+    #[serde(default)]
+    pub side_effects: Vec<String>,
     /// The services for which a client's packet was traced through the firewall of this director.
     #[serde(default)]
     pub traced: Vec<String>,

@@ -201,7 +201,7 @@ pub(super) fn quorum_reason(cluster: &Cluster) -> String {
     silent.extend(cluster.missing_voters.iter().map(String::as_str));
     match clause(&silent, ["is not heard", "are not heard"]) {
         Some(silent) if cluster.votes < cluster.votes_needed => silent,
-        _ => "the nodes have not elected a DC yet".to_owned(),
+        _ => "the nodes have not elected a leader yet".to_owned(),
     }
 }
 

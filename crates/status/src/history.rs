@@ -26,6 +26,7 @@ use support::object::Object;
 
 use super::Status;
 use super::charts::{self, Metric, metrics};
+use super::delivery::Deliveries;
 
 use availability::Availabilities;
 
@@ -209,23 +210,28 @@ impl History {
     pub fn record(&mut self, status: &Status) -> Sample {
         let mut columns = Vec::with_capacity(self.columns.len());
         let mut values = Vec::with_capacity(self.width);
-        let availabilities = Availabilities::new(self, status);
+        let deliveries = Deliveries::new(status);
+        let availabilities = Availabilities::new(self, status, &deliveries);
         let mut is_transient = false;
         for service in &status.services {
+            let counter = if deliveries.lacks_counters(service) { |_| Value::NONE } else { Value::new };
             columns.push((service.name.as_str().into(), values.len()));
-            values.extend(charts::traffic(service.total()).map(Value::new));
+            values.extend(charts::traffic(service.total()).map(counter));
             columns.push((pool_name(&service.name).into(), values.len()));
             let availability = availabilities.of(service);
             is_transient |= availability.is_transient();
-            values.extend([charts::open_connections(service), availability.value()].map(Value::new));
+            values.extend([counter(charts::open_connections(service)), Value::new(availability.value())]);
             for realserver in &service.realservers {
                 columns.push((realserver_name(&service.name, &realserver.name).into(), values.len()));
-                values.extend(charts::realserver(realserver).map(Value::new));
+                let [connections, check] = charts::realserver(realserver);
+                values.extend([counter(connections), Value::new(check)]);
             }
         }
         for node in status.cluster.iter().flat_map(|cluster| &cluster.nodes) {
+            let counter =
+                if deliveries.lacks_counters_of(status, node) { |_| Value::NONE } else { Value::new };
             columns.push((node_name(&node.name).into(), values.len()));
-            values.extend(charts::traffic(node.traffic).map(Value::new));
+            values.extend(charts::traffic(node.traffic).map(counter));
         }
 
         let has_same_columns = columns.len() == self.columns.len()

@@ -95,7 +95,7 @@ pub fn content(cx: &Context<'_>, view: &View) -> askama::Result<Content> {
         }
         View::Object { object, range } => {
             let page = ObjectPage::new(cx, object, *range);
-            let state = page.explanation.as_ref().map(|explanation| explanation.state.as_str());
+            let state = page.explanation.as_ref().map(|explanation| explanation.label.as_str());
             let title = format!("{object}: {}", state.unwrap_or("unknown"));
             let main = page.render()?;
             Ok(Content { is_found: state.is_some(), ..frame(&title).around(&main)? })

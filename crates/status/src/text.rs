@@ -1,28 +1,35 @@
 //! The status as text, for `lvsd status` and for HTTP clients that accept only text.
 //!
 //! This file has the full layout, which pipes and HTTP get, and the explanations. `overview` is the short status for terminals, and `lists`
-//! has its tables for single kinds of objects.
+//! has its tables for single kinds of objects. `diagnosis` and `events` serve `lvsd doctor` and `lvsd events`.
 
 mod cards;
+pub mod diagnosis;
+pub mod events;
 pub mod lists;
 mod objects;
 pub mod overview;
 mod table;
+mod wrap;
 mod writer;
 
 use jiff::Timestamp;
 use support::events::Event;
-use support::format::{age, duration, instant, rate, short_digest};
+use support::format::{age, duration, instant, rate, short_age, short_digest};
 
 use super::cluster::{Cluster, Node};
 use super::delivery::{Deliveries, Delivery, Shown};
 use super::explain::{Explanation, Subject};
 use super::headline::Headline;
 use super::wording::Level;
-use super::{Diagnosis, Finding, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip};
+use super::{Finding, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip};
 
+use diagnosis::write_finding;
+use events::EventRows;
 use objects::Objects;
 use writer::{Align, Cell, StyledWriter, widths};
+
+pub use wrap::wrap;
 
 /// The maximum number of events that `lvsd explain` shows.
 const MAX_EVENTS: usize = 20;
@@ -68,21 +75,21 @@ const REALSERVER: [Column<Realserver>; 10] = [
 pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
     let mut writer = StyledWriter::new(style);
     writer.line(&summary(status, now));
-    writer.line(&[Cell::new(Headline::of(status, now).to_string())]);
+    writer.paragraph(&[Cell::new(Headline::of(status, now).to_string())]);
     if let Some(refusal) = refusal(status) {
-        writer.line(&[refusal]);
+        writer.paragraph(&[refusal]);
     }
 
     if !status.problems.is_empty() {
         writer.title("problems");
         for problem in &status.problems {
-            write_problem(&mut writer, problem, None, now);
+            write_problem(&mut writer, problem, None, &since_text(problem.since, now));
         }
     }
     for (node, problems) in status.problems_elsewhere() {
         writer.title(&format!("problems on {node}"));
         for problem in problems {
-            write_problem(&mut writer, problem, None, now);
+            write_problem(&mut writer, problem, None, &since_text(problem.since, now));
         }
     }
     if !status.findings.is_empty() {
@@ -96,9 +103,10 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
         writer.title("cluster");
         write_cluster(&mut writer, cluster, now);
     }
+    let deliveries = Deliveries::new(status);
     if !status.vips.is_empty() {
         writer.title("vips");
-        writer.table(&status.vips.iter().map(|vip| vip_row(vip, now)).collect::<Vec<_>>());
+        writer.table(&status.vips.iter().map(|vip| vip_row(&deliveries, vip, now)).collect::<Vec<_>>());
     }
     if !status.routed_vips.is_empty() {
         writer.title("routed vips");
@@ -107,7 +115,6 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
 
     if !status.services.is_empty() {
         writer.title("services");
-        let deliveries = Deliveries::new(status);
         let services: Vec<_> = status
             .services_by_state()
             .into_iter()
@@ -132,12 +139,13 @@ pub fn explain(
     object: &Subject,
     events: &[Event],
     now: Timestamp,
+    style: Style,
 ) -> Result<String, String> {
     let explanation = status.explain(object, now).ok_or_else(|| status.missing(object) + "\n")?;
-    Ok(render_explanation(status, explanation, object, events, now, Style::default()))
+    Ok(render_explanation(status, explanation, object, events, now, style))
 }
 
-/// `events` are the recent events of all objects, newest first. With a width, texts wrap and realservers get short rows.
+/// `events` are the recent events of all objects, newest first. With a width, texts wrap, and times and rows are short.
 #[must_use]
 pub fn render_explanation(
     status: &Status,
@@ -147,12 +155,14 @@ pub fn render_explanation(
     now: Timestamp,
     style: Style,
 ) -> String {
-    let Explanation { level, state, since, reason, facts, problems, service, delivery, shown, .. } =
+    let Explanation { level, label, since, reason, facts, problems, service, delivery, shown, .. } =
         explanation;
     let mut writer = StyledWriter::new(style);
-    let mut title = vec![Cell::new(object.to_string()), Cell::coloured(level, state)];
-    title.extend(since.map(|since| Cell::new(format!("since {} ({})", instant(since), age(now, since)))));
-    writer.line(&title);
+    let mut title = vec![Cell::new(object.to_string()), Cell::coloured(level, label)];
+    let is_terminal = style.width.is_some();
+    let began = |at| if is_terminal { format!("for {}", short_age(now, at)) } else { since_text(at, now) };
+    title.extend(since.map(began).map(Cell::new));
+    writer.heading(&title);
     if !reason.is_empty() {
         writer.indented(1, reason);
     }
@@ -162,13 +172,13 @@ pub fn render_explanation(
     if !problems.is_empty() {
         writer.title("problems");
         for problem in problems {
-            write_problem(&mut writer, problem, Some(object), now);
+            write_problem(&mut writer, problem, Some(object), &began(problem.since));
         }
     }
     if let Some(service) = service
         && let Some(shown) = shown
     {
-        if style.width.is_some() {
+        if is_terminal {
             writer.separate();
             Objects::new(status, now).write_realservers(&mut writer, std::slice::from_ref(service));
         } else {
@@ -177,10 +187,16 @@ pub fn render_explanation(
         }
     }
 
-    let events: Vec<&Event> = events.iter().filter(|event| object.includes(&event.object)).collect();
+    let events = events.iter().filter(|event| object.includes(&event.object));
+    let events: Vec<&Event> = events.take(MAX_EVENTS).collect();
     if !events.is_empty() {
         writer.title("events");
-        let row = |event: &&Event| {
+    }
+    if is_terminal {
+        let mut rows = EventRows::new(style);
+        writer.text.extend(events.into_iter().map(|event| rows.format(event)));
+    } else {
+        let row = |event: &Event| {
             vec![
                 Cell::new(""),
                 Cell::new(instant(event.at)),
@@ -188,7 +204,7 @@ pub fn render_explanation(
                 Cell::new(&event.what),
             ]
         };
-        writer.table_with_text(&events.iter().take(MAX_EVENTS).map(row).collect::<Vec<_>>());
+        writer.table_with_text(&events.into_iter().map(row).collect::<Vec<_>>());
     }
     writer.text
 }
@@ -241,54 +257,23 @@ fn refusal(status: &Status) -> Option<Cell> {
     Some(Cell::coloured(Level::Warn, format!("the current file was refused: {error}")))
 }
 
+fn since_text(at: Timestamp, now: Timestamp) -> String {
+    format!("since {} ({})", instant(at), age(now, at))
+}
+
 /// Writes a problem and its suggested command. Omits the command if it is just `lvsd explain` for the object being `explained`.
-fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option<&Subject>, now: Timestamp) {
-    writer.line(&[
+fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option<&Subject>, began: &str) {
+    writer.heading(&[
         Cell::new(""),
         Cell::coloured(problem.severity.level(), problem.severity.into_str()),
         Cell::new(problem.object.to_string()),
-        Cell::new(format!("since {} ({})", instant(problem.since), age(now, problem.since))),
+        Cell::new(began),
     ]);
     writer.indented(2, &problem.what);
     let is_repeated = explained.is_some_and(|object| object.command() == problem.command);
     if !problem.command.is_empty() && !is_repeated {
         writer.line(&[Cell::new(""), Cell::new(""), Cell::new(format!("# {}", problem.command))]);
     }
-}
-
-/// The output of `lvsd doctor`.
-#[must_use]
-pub fn diagnosis(Diagnosis { findings, skipped, notes, .. }: &Diagnosis, colour: bool) -> String {
-    // Set no terminal width: a suggested command that is cut off could do harm.
-    let mut writer = StyledWriter::new(Style { colour, width: None });
-    let count = match findings.len() {
-        0 => Cell::coloured(Level::Good, "no findings"),
-        1 => Cell::coloured(Level::Warn, "1 finding"),
-        count => Cell::coloured(Level::Warn, format!("{count} findings")),
-    };
-    writer.line(&[count]);
-    for finding in findings {
-        writer.text.push('\n');
-        write_finding(&mut writer, finding);
-    }
-
-    for (title, lines) in [("not examined", skipped), ("notes", notes)] {
-        if !lines.is_empty() {
-            writer.title(title);
-        }
-        for line in lines {
-            writer.line(&[Cell::new(""), Cell::new(line)]);
-        }
-    }
-    writer.text
-}
-
-fn write_finding(writer: &mut StyledWriter, Finding { code, object, what, effect, command, .. }: &Finding) {
-    writer.line(&[Cell::new(""), Cell::coloured(Level::Warn, code), Cell::new(object.to_string())]);
-    for line in [what.clone(), format!("clients: {effect}")] {
-        writer.line(&[Cell::new(""), Cell::new(""), Cell::new(line)]);
-    }
-    writer.line(&[Cell::new(""), Cell::new(""), Cell::whole(&format!("# {command}"))]);
 }
 
 fn write_cluster(writer: &mut StyledWriter, cluster: &Cluster, now: Timestamp) {
@@ -312,7 +297,7 @@ fn node_row(cluster: &Cluster, node: &Node, now: Timestamp) -> Vec<Cell> {
         Cell::new(""),
         Cell::new(&node.name),
         Cell::new(node.role.to_string()),
-        Cell::coloured(node.level(), node.state.into_str()),
+        Cell::coloured(node.level(), cluster.state_of(node)),
         Cell::new(age(now, node.since)),
         Cell::new(node.heard()),
     ];
@@ -327,8 +312,8 @@ fn node_row(cluster: &Cluster, node: &Node, now: Timestamp) -> Vec<Cell> {
     row
 }
 
-fn vip_row(vip: &Vip, now: Timestamp) -> Vec<Cell> {
-    let (level, location) = vip.location();
+fn vip_row(deliveries: &Deliveries<'_>, vip: &Vip, now: Timestamp) -> Vec<Cell> {
+    let (level, location) = deliveries.location(vip);
     vec![
         Cell::new(""),
         Cell::new(&vip.name),

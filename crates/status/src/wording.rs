@@ -170,11 +170,19 @@ impl Cluster {
         if self.quorate { (Level::Good, "quorate") } else { (Level::Bad, "no quorum") }
     }
 
-    /// The word for the state of a node. A minority cannot tell dead nodes from a broken network, and a partner that claims a VIP runs.
+    /// A minority cannot tell dead nodes from a broken network, and a partner that claims a VIP runs.
+    pub(super) fn may_run(&self, node: &Node) -> bool {
+        if node.is_lost() {
+            !self.quorate || self.is_divided_from(node)
+        } else {
+            node.state != NodeState::Left
+        }
+    }
+
+    /// The word for the state of a node.
     #[must_use]
     pub fn state_of(&self, node: &Node) -> &'static str {
-        let may_run = !self.quorate || self.is_divided_from(node);
-        if node.is_lost() && may_run { "not heard" } else { node.state.into_str() }
+        if node.is_lost() && self.may_run(node) { "not heard" } else { node.state.into_str() }
     }
 
     /// Compares the voters that are heard with the size of a majority.
@@ -189,7 +197,7 @@ impl Cluster {
 
     #[must_use]
     pub(crate) fn facts(&self) -> Vec<String> {
-        let dc = self.dc.as_deref().map_or_else(|| "no DC".to_owned(), |dc| format!("DC {dc}"));
+        let dc = self.dc.as_deref().map_or_else(|| "no leader".to_owned(), |dc| format!("leader {dc}"));
         let tie_break = self.tie_break.iter().map(|tie_break| format!("tie_break {tie_break}"));
         let facts = [
             self.heard(),
@@ -216,7 +224,7 @@ impl Cluster {
     pub fn remark(&self, node: &Node) -> String {
         let mut remarks = Vec::new();
         if self.dc.as_ref() == Some(&node.name) {
-            remarks.push("DC".to_owned());
+            remarks.push("leader".to_owned());
         }
         if !node.voter {
             remarks.push("no vote".to_owned());
@@ -311,7 +319,8 @@ impl Vip {
             (Some(owner), _) if self.lacks_all_addresses() => (Level::Bad, format!("no address on {owner}")),
             (Some(owner), _) if self.is_incomplete() => (Level::Warn, format!("in part on {owner}")),
             (Some(owner), _) if self.pending => (Level::Warn, format!("pending on {owner}")),
-            _ if self.mine => (Level::Good, "here".to_owned()),
+            (Some(owner), _) if self.mine => (Level::Good, format!("on {owner}")),
+            (None, _) if self.mine => (Level::Good, "here".to_owned()),
             (Some(_), LeaseState::Requested) => (Level::Warn, "acquiring".to_owned()),
             (_, LeaseState::Releasing) => (Level::Warn, "releasing".to_owned()),
             (Some(owner), _) => (Level::Note, format!("on {owner}")),
@@ -341,7 +350,7 @@ impl Vip {
             } else {
                 format!("should be on {node}")
             };
-            remarks.push(format!("{effect} until `lvsd vip release {}`", operand(&self.name)));
+            remarks.push(format!("{effect} until `lvsd vip unmove {}`", operand(&self.name)));
         }
         if let Some(Awaited { node, why }) = &self.awaits {
             remarks.push(format!("moves to {node} later: {why}"));

@@ -121,6 +121,15 @@ impl Event {
         }
     }
 
+    /// Whether the event is a step of lvsd's own bookkeeping, which accompanies each start, election or change.
+    #[must_use]
+    pub const fn is_routine(&self) -> bool {
+        matches!(
+            self.kind,
+            Kind::CibChanged | Kind::DcElected | Kind::SyncComplete | Kind::RulesChanged | Kind::AlertRelayed
+        )
+    }
+
     /// Whether the event says that a reload was applied.
     #[must_use]
     pub fn is_reload(&self) -> bool {

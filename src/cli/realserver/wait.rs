@@ -11,6 +11,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cli::client::{Daemon, TIMEOUT, is_interrupted, within};
+use crate::cli::output::print_remark;
 
 const PATH: &str = "/v1/realserver/usage";
 /// The pause after a poll grows with its duration, up to [`QUIET_TIME`], to spare directors with large tables.
@@ -138,7 +139,7 @@ impl Wait {
             }
 
             if !obstacles.is_empty() && last_progress.elapsed() >= PROGRESS_INTERVAL {
-                eprintln!("waiting: {}", printable(&listed(&obstacles, MAX_LISTED)));
+                print_remark(format_args!("waiting: {}", printable(&listed(&obstacles, MAX_LISTED))));
                 last_progress = Instant::now();
             }
             sleep(POLLS.pause_after(asked.elapsed()).min(QUIET_TIME)).await;

@@ -1,8 +1,10 @@
 //! What the screen shows, and how keys change it.
 
+mod table;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::ops::ControlFlow;
@@ -14,37 +16,27 @@ use lvsd::status::filter::Filter;
 use lvsd::status::headline::Headline;
 use lvsd::status::history::realserver_name;
 use lvsd::status::wording::Level;
-use lvsd::status::{Finding, Status, text};
+use lvsd::status::{Finding, Service, Status, text};
 use lvsd::support::events::Event;
-use lvsd::support::format::{age, instant, rate, short_age, truncated};
+use lvsd::support::format::{age, rate, short_age, truncated};
 use ratatui::Frame;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Style, Stylize};
 use ratatui::text::{Line, Span};
-use ratatui::widgets::{Paragraph, Row, Table, Wrap};
+use ratatui::widgets::{Paragraph, Wrap};
 
 use super::Answer;
+use table::{CHART, Row, indented, length};
 
-/// The characters of a sparkline, from empty to full.
-const BARS: [char; 9] =
-    [' ', '\u{2581}', '\u{2582}', '\u{2583}', '\u{2584}', '\u{2585}', '\u{2586}', '\u{2587}', '\u{2588}'];
-/// The number of samples in a load sparkline.
-const CHART: usize = 30;
 const MAX_PROBLEMS: usize = 5;
 const MAX_EVENTS: usize = 4;
 /// An overview with fewer lines leaves the events out.
 const MIN_HEIGHT_FOR_EVENTS: u16 = 24;
-/// The maximum widths of the columns before the sparkline: name, state, since and load.
-const MAX_WIDTHS: [usize; 4] = [36, 24, 9, 7];
-/// The sparkline grows only into the width beyond this many columns.
-const TEXT_WIDTH: usize = 90;
-/// The number of samples in the narrowest sparkline.
-const MIN_CHART: usize = 8;
 /// How far Page Up and Page Down go.
 const PAGE: usize = 10;
 /// The maximum length of a displayed text, in characters.
-const MAX_TEXT: usize = 300;
+const MAX_TEXT: usize = 500;
 /// The age above which the status is marked as stale. It is normally less than two seconds old.
 const MAX_AGE: SignedDuration = SignedDuration::from_secs(5);
 const KEYS: &str = "q quit   \u{2191}\u{2193} select   Enter explain   / filter";
@@ -61,14 +53,16 @@ pub(super) struct Screen {
     entries: Vec<Entry>,
     /// The nodes, VIPs, services and realservers that match the user's filter.
     objects: Vec<Subject>,
-    /// The recent load samples for each row's sparkline, oldest first.
-    charts: BTreeMap<Subject, VecDeque<f64>>,
+    /// The recent load samples for each row's sparkline, oldest first. `None` is unknown.
+    charts: BTreeMap<Subject, VecDeque<Option<f64>>>,
     /// The index of the selected row.
     selected: usize,
     /// The user's search filter: only rows whose text contains all of its words are shown.
     filter: String,
     is_filter_edited: bool,
     explanation: Option<OpenExplanation>,
+    /// The width of the last frame, at which an explanation wraps.
+    width: Cell<usize>,
 }
 
 /// The node, VIP, service or realserver whose details are open.
@@ -95,8 +89,9 @@ impl Screen {
 
     fn continue_charts(&mut self) {
         let mut former = mem::take(&mut self.charts);
-        for Entry { object, load, .. } in &self.entries {
-            let Some(load) = load else { continue };
+        for Entry { object, load, .. } in
+            self.entries.iter().filter(|entry| entry.object.kind != SubjectKind::Vip)
+        {
             let mut chart = former.remove(object).unwrap_or_default();
             if chart.len() == CHART {
                 chart.pop_front();
@@ -188,15 +183,18 @@ impl Screen {
     /// The lines of the detail view for a node, VIP, service or realserver.
     fn explain(&self, object: &Subject) -> Vec<String> {
         let Some(status) = &self.status else { return Vec::new() };
-        let text = text::explain(status, object, &self.events, status.generated_at);
+        let style = text::Style { colour: false, width: Some(self.width.get()) };
+        let text = text::explain(status, object, &self.events, status.generated_at, style);
         text.unwrap_or_else(|missing| missing).lines().map(ToOwned::to_owned).collect()
     }
 
     pub(super) fn draw(&self, frame: &mut Frame<'_>, now: Timestamp) {
-        let rows = [Constraint::Length(1), Constraint::Fill(1), Constraint::Length(1)];
+        self.width.set(frame.area().width.into());
+        let foot_lines = self.foot();
+        let rows = [Constraint::Length(1), Constraint::Fill(1), length(foot_lines.len())];
         let [head, body, foot] = Layout::vertical(rows).areas(frame.area());
         frame.render_widget(self.head(now), head);
-        frame.render_widget(self.foot(), foot);
+        frame.render_widget(Paragraph::new(foot_lines), foot);
         let Some(status) = &self.status else { return };
         match &self.explanation {
             Some(OpenExplanation { object, first_line }) => {
@@ -220,99 +218,85 @@ impl Screen {
                 head.push_span("  ");
                 head.push_span(Span::styled(quorum, style(level)));
             }
-            let total: f64 =
-                status.services.iter().map(|service| service.total().connections_per_second).sum();
-            head.push_span(format!("  {} connections/s  {}", rate(total), instant(status.generated_at)));
+            let deliveries = Deliveries::new(status);
+            let total: Option<f64> =
+                status.services.iter().map(|service| load_of(&deliveries, service)).sum();
+            if let Some(total) = total
+                && !status.services.is_empty()
+            {
+                head.push_span(format!("  {} conn/s", rate(total)));
+            }
             if now.duration_since(status.generated_at) > MAX_AGE {
-                head.push_span(Span::from(format!(" ({} ago)", age(now, status.generated_at))).red());
+                head.push_span(Span::from(format!("  {} ago", age(now, status.generated_at))).red());
+            } else {
+                head.push_span(status.generated_at.strftime("  %T UTC").to_string());
             }
         }
         head
     }
 
-    fn foot(&self) -> Line<'_> {
+    fn foot(&self) -> Vec<Line<'_>> {
         if self.is_filter_edited {
-            return Line::from(format!("filter: {}\u{2588}", plain(&self.filter)));
+            return vec![Line::from(format!("filter: {}\u{2588}", plain(&self.filter)))];
         }
-        match &self.error {
-            Some(error) => Line::from(plain(error)).red(),
-            None if self.explanation.is_some() => Line::from(EXPLANATION_KEYS).dim(),
-            None if self.filter.is_empty() => Line::from(KEYS).dim(),
-            None => Line::from(format!("{KEYS}   Esc show all, not only {:?}", plain(&self.filter))).dim(),
-        }
+        let keys = match &self.error {
+            Some(error) => return paragraph(error, self.width.get(), Style::new().red()),
+            None if self.explanation.is_some() => EXPLANATION_KEYS.to_owned(),
+            None if self.filter.is_empty() => KEYS.to_owned(),
+            None => format!("{KEYS}   Esc show all, not only {:?}", plain(&self.filter)),
+        };
+        paragraph(&keys, self.width.get(), Style::new().dim())
     }
 
     fn draw_overview(&self, frame: &mut Frame<'_>, status: &Status, area: Rect, now: Timestamp) {
+        let width = usize::from(area.width);
+        let height = usize::from(area.height);
         let headline = Headline::of(status, now);
-        let mut problems = problems(status, now);
-        problems.insert(0, Line::styled(plain(&headline.clients), style(headline.level)));
-        let events = self.events.iter().take(MAX_EVENTS).map(event_line);
-        let events: Vec<Line<'_>> =
-            if area.height < MIN_HEIGHT_FOR_EVENTS { Vec::new() } else { events.collect() };
-        // A section with lines also gets an empty line.
-        let height = |lines: &[Line<'_>]| {
-            let length = u16::try_from(lines.len()).unwrap_or_default();
-            Constraint::Length(if length > 0 { length + 1 } else { 0 })
-        };
-        let parts = [height(&problems), Constraint::Fill(1), height(&events)];
-        let [top, middle, bottom] = Layout::vertical(parts).areas(area);
-        frame.render_widget(Paragraph::new(problems), top);
-        frame.render_widget(self.table(status, middle, now), middle);
-        // An empty line separates the events from the table.
-        let [_, bottom] = Layout::vertical([Constraint::Length(1), Constraint::Fill(1)]).areas(bottom);
-        frame.render_widget(Paragraph::new(events), bottom);
+        let mut top = paragraph(&headline.clients, width, style(headline.level));
+        top.extend(problems(status, now, width, height / 3));
+        top.push(Line::default());
+
+        let mut bottom = Vec::new();
+        if area.height >= MIN_HEIGHT_FOR_EVENTS {
+            let events = self.events.iter().filter(|event| !event.is_routine()).take(MAX_EVENTS);
+            bottom = first_paragraphs(events.map(|event| event_lines(event, width)), height / 4).concat();
+        }
+        if !bottom.is_empty() {
+            bottom.insert(0, Line::default());
+        }
+
+        let parts = [length(top.len()), Constraint::Fill(1), length(bottom.len())];
+        let [top_area, middle, bottom_area] = Layout::vertical(parts).areas(area);
+        frame.render_widget(Paragraph::new(top), top_area);
+        self.draw_table(frame, status, middle, now);
+        frame.render_widget(Paragraph::new(bottom), bottom_area);
     }
 
-    fn table(&self, status: &Status, area: Rect, now: Timestamp) -> Table<'_> {
+    fn draw_table(&self, frame: &mut Frame<'_>, status: &Status, area: Rect, now: Timestamp) {
         // The titles take one line. The selected row stays in the middle, except near the ends of the list.
         let height = usize::from(area.height).saturating_sub(1);
         let max_first = self.objects.len().saturating_sub(height);
         let first = self.selected.saturating_sub(height / 2).min(max_first);
-        let chart_width = usize::from(area.width).saturating_sub(TEXT_WIDTH).clamp(MIN_CHART, CHART);
-
-        let titles = ["", "state", "since", "load", "", "reason"].map(Line::from);
-        let mut widths = titles.each_ref().map(Line::width);
-        let mut rows = Vec::new();
-        for (index, object) in self.objects.iter().enumerate().skip(first).take(height) {
-            let Some(cells) = self.cells(status, object, chart_width, now) else { continue };
-            for (width, cell) in widths.iter_mut().zip(&cells) {
-                *width = cell.width().max(*width);
-            }
-            let row = Row::new(cells);
-            rows.push(if index == self.selected { row.reversed() } else { row });
-        }
-
-        let fixed = |width: usize| Constraint::Length(u16::try_from(width).unwrap_or(u16::MAX));
-        let mut columns = Vec::new();
-        for (width, max) in widths.into_iter().zip(MAX_WIDTHS) {
-            columns.push(fixed(width.min(max)));
-        }
-        columns.push(fixed(chart_width));
-        // The last column, the reason for a row's state, gets the remaining width.
-        columns.push(Constraint::Fill(1));
-        Table::new(rows, columns).header(Row::new(titles).dim())
+        let objects = self.objects.iter().enumerate().skip(first).take(height);
+        let rows =
+            objects.filter_map(|(index, object)| self.row(status, object, index == self.selected, now));
+        table::draw(frame, area, &rows.collect::<Vec<_>>());
     }
 
-    fn cells(
-        &self,
-        status: &Status,
-        object: &Subject,
-        chart_width: usize,
-        now: Timestamp,
-    ) -> Option<[Line<'static>; 6]> {
+    fn row(&self, status: &Status, object: &Subject, is_selected: bool, now: Timestamp) -> Option<Row<'_>> {
         let explanation = status.explain(object, now)?;
         let loads = self.charts.get(object);
-        let load = loads.and_then(|loads| loads.back()).map(|load| rate(*load));
-        let chart = loads.map(|loads| sparkline(loads, chart_width));
+        let load =
+            loads.and_then(VecDeque::back).map_or_default(|load| load.map_or_else(|| "-".to_owned(), rate));
         let age = explanation.since.map_or_default(|since| short_age(now, since));
-        Some([
+        let cells = [
             Line::from(self.title(object)),
-            Line::styled(plain(&explanation.state), style(explanation.level)),
+            Line::styled(plain(&explanation.label), style(explanation.level)),
             Line::from(age).right_aligned(),
-            Line::from(load.unwrap_or_default()).right_aligned(),
-            Line::from(chart.unwrap_or_default()),
-            Line::from(plain(&explanation.reason)),
-        ])
+            Line::from(load).right_aligned(),
+        ];
+        let is_unusual = explanation.level >= Level::Warn;
+        Some(Row { cells, loads, reason: plain(&explanation.reason), is_unusual, is_selected })
     }
 
     /// The name of an object in the table. Without a filter, realservers follow their service.
@@ -329,12 +313,13 @@ impl Screen {
 struct Entry {
     object: Subject,
     state: String,
-    /// The connections per second of a node or a service, or the active connections of a realserver.
+    /// The connections per second of a node or a service, or the active connections of a realserver. `None` if that is unknown.
     load: Option<f64>,
 }
 
 /// Builds the table rows: nodes, VIPs, and services with their realservers.
 fn entries(status: &Status) -> Vec<Entry> {
+    let deliveries = Deliveries::new(status);
     let mut entries = Vec::new();
     let mut add = |kind, name: &str, state: &str, load| {
         let object = Subject { kind, name: name.to_owned() };
@@ -343,34 +328,38 @@ fn entries(status: &Status) -> Vec<Entry> {
 
     if let Some(cluster) = &status.cluster {
         for node in &cluster.nodes {
-            let load = node.traffic.connections_per_second;
-            add(SubjectKind::Node, &node.name, cluster.state_of(node), Some(load));
+            let is_known = !deliveries.lacks_counters_of(status, node);
+            let load = is_known.then_some(node.traffic.connections_per_second);
+            add(SubjectKind::Node, &node.name, cluster.state_of(node), load);
         }
     }
     for vip in &status.vips {
-        let (_, location) = vip.location();
+        let (_, location) = deliveries.location(vip);
         add(SubjectKind::Vip, &vip.name, &location, None);
     }
     for vip in &status.routed_vips {
         add(SubjectKind::Vip, &vip.name, vip.state.into_str(), None);
     }
 
-    let deliveries = Deliveries::new(status);
     for service in status.services_by_state() {
-        let load = service.total().connections_per_second;
+        let service_load = load_of(&deliveries, service);
         let state = deliveries.shown(service).state;
-        add(SubjectKind::Service, &service.name, state, Some(load));
+        add(SubjectKind::Service, &service.name, state, service_load);
         for realserver in service.realservers_by_level() {
             let name = realserver_name(&service.name, &realserver.name);
-            let load = f64::from(realserver.active_everywhere);
-            add(SubjectKind::Realserver, &name, realserver.state.into_str(), Some(load));
+            let load = service_load.map(|_| f64::from(realserver.active_everywhere));
+            add(SubjectKind::Realserver, &name, realserver.state.into_str(), load);
         }
     }
     entries
 }
 
+fn load_of(deliveries: &Deliveries<'_>, service: &Service) -> Option<f64> {
+    (!deliveries.lacks_counters(service)).then(|| service.total().connections_per_second)
+}
+
 /// The causes that this director reports, followed by the problems that only other directors report.
-fn problems(status: &Status, now: Timestamp) -> Vec<Line<'_>> {
+fn problems(status: &Status, now: Timestamp, width: usize, height: usize) -> Vec<Line<'static>> {
     let mut all = Vec::new();
     // The daemon of an earlier release reports only problems.
     if status.causes.is_none() {
@@ -382,42 +371,48 @@ fn problems(status: &Status, now: Timestamp) -> Vec<Line<'_>> {
         }
     }
 
-    let line = |(node, problem): &(Option<&str>, &Finding)| {
-        let node = node.map_or_default(|node| format!(" on {}", plain(node)));
-        Line::from(vec![
-            Span::styled(plain(&problem.object.to_string()) + &node, style(problem.severity.level())),
-            Span::from(format!("  {}  {}", short_age(now, problem.since), plain(&problem.what))),
-        ])
+    let problem_lines = |(node, problem): &(Option<&str>, &Finding)| {
+        let node = node.map_or_default(|node| format!(" on {node}"));
+        let text = format!("{}{node}  {}  {}", problem.object, short_age(now, problem.since), problem.what);
+        paragraph(&text, width, style(problem.severity.level()))
     };
     let causes = status.causes.as_deref().unwrap_or_default();
     let cause_lines = causes.iter().map(|cause| {
-        Line::from(vec![
-            Span::styled(plain(&cause.title), style(cause.level())),
-            Span::from(format!("  {}  {}", short_age(now, cause.since), plain(&cause.effect))),
-        ])
+        let title = format!("{} (began {} ago)", cause.title, short_age(now, cause.since));
+        let mut lines = paragraph(&title, width, style(cause.level()));
+        lines.extend(indented(&plain(&cause.effect), width));
+        lines
     });
-    let mut lines: Vec<Line<'_>> = cause_lines.chain(all.iter().map(line)).take(MAX_PROBLEMS).collect();
-    let more = causes.len() + status.causes_omitted.unwrap_or_default() + all.len() - lines.len();
+    let shown = first_paragraphs(cause_lines.chain(all.iter().map(problem_lines)).take(MAX_PROBLEMS), height);
+    let more = causes.len() + status.causes_omitted.unwrap_or_default() + all.len() - shown.len();
+    let mut lines = shown.concat();
     if more > 0 {
         lines.push(Line::from(format!("and {more} more")));
     }
     lines
 }
 
-fn event_line(event: &Event) -> Line<'_> {
-    Line::from(format!("{}  {}  {}", instant(event.at), plain(&event.object.to_string()), plain(&event.what)))
-        .dim()
+fn event_lines(event: &Event, width: usize) -> Vec<Line<'static>> {
+    let text = format!("{}  {}  {}", event.at.strftime("%T"), event.object, event.what);
+    paragraph(&text, width, Style::new().dim())
 }
 
-/// Draws the latest load samples as a sparkline, scaled to the highest sample.
-fn sparkline(values: &VecDeque<f64>, width: usize) -> String {
-    let max = values.iter().copied().fold(1.0, f64::max);
-    let bar = |value: &f64| {
-        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number from 0 to 8")]
-        let level = (value / max * 8.0).ceil() as usize;
-        BARS.get(level).copied().unwrap_or(' ')
-    };
-    values.iter().skip(values.len().saturating_sub(width)).map(bar).collect()
+/// Takes the first paragraph, and as many of the next ones as fit wholly into `height` lines.
+fn first_paragraphs<'a>(all: impl Iterator<Item = Vec<Line<'a>>>, height: usize) -> Vec<Vec<Line<'a>>> {
+    let mut paragraphs = Vec::new();
+    let mut used = 0;
+    for lines in all {
+        used += lines.len();
+        if used > height && !paragraphs.is_empty() {
+            break;
+        }
+        paragraphs.push(lines);
+    }
+    paragraphs
+}
+
+fn paragraph(text: &str, width: usize, style: Style) -> Vec<Line<'static>> {
+    text::wrap(&plain(text), width).into_iter().map(|line| Line::styled(line, style)).collect()
 }
 
 /// Reduces a text, which may come from another host, to one bounded line without control characters.

@@ -449,7 +449,7 @@ impl ExpectedEffect {
                 format!("moved to {}", names.node(*node))
             }
             Self::Move { vip, to: Some(node) } => {
-                format!("moved to {}, until `lvsd vip release {}`", names.node(*node), operand(&vip))
+                format!("moved to {}, until `lvsd vip unmove {}`", names.node(*node), operand(&vip))
             }
             Self::Move { vip, to: None } => {
                 let id = VipId::of(vip);
@@ -477,7 +477,7 @@ impl ExpectedEffect {
                     return "it is not heard".to_owned();
                 }
             }
-            _ if !view.quorate => return "no majority of nodes with a DC is heard".to_owned(),
+            _ if !view.quorate => return "no majority of nodes with a leader is heard".to_owned(),
             Self::Move { vip, to: Some(node) } => {
                 if let Some(error) = state.move_error(vip, *node) {
                     return format!("{}: {error}", names.node(*node));

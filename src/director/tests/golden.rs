@@ -46,8 +46,9 @@ async fn fixed_status(machine: &Machine, director: &mut Director) -> Status {
 }
 
 fn compare(name: &str, status: &Status, objects: &[&str]) {
-    let explain =
-        |object: &&str| text::explain(status, &Subject::of(&object.into()).unwrap(), &[], now()).unwrap();
+    let explain = |object: &&str| {
+        text::explain(status, &Subject::of(&object.into()).unwrap(), &[], now(), Style::default()).unwrap()
+    };
     let view = page::View::Overview { filter: String::new(), range: Range::default() };
     for (extension, actual) in [
         ("json", serde_json::to_string_pretty(status).unwrap()),

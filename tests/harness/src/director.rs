@@ -189,14 +189,22 @@ impl Director {
         String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8 output")
     }
 
-    /// Runs a command that only talks to the daemon on a pseudo-terminal. It must succeed. Returns what the terminal shows.
+    /// Runs a command that only talks to the daemon on a pseudo-terminal, so wide that no line wraps. It must succeed. Returns what the
+    /// terminal shows.
     #[track_caller]
     pub fn on_terminal(&self, line: &str) -> String {
-        let line = format!("{LVSD} --socket {} {line}", self.socket().display());
-        let output =
-            Command::new("script").args(["-qec", &line, "/dev/null"]).output().expect("script is installed");
+        let output = self.on_terminal_of(10_000, line);
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).expect("UTF-8 output")
+    }
+
+    /// Runs a command on a pseudo-terminal without colours. `stdout` is what the terminal shows.
+    pub fn on_terminal_of(&self, columns: usize, line: &str) -> Output {
+        let line = format!("{LVSD} --socket {} {line}", self.socket().display());
+        let mut script = Command::new("script");
+        // The pseudo-terminal reports no size, so lvsd reads the variable.
+        script.args(["-qec", &line, "/dev/null"]).env("COLUMNS", columns.to_string()).env("NO_COLOR", "1");
+        self.node.enter(|| script.output()).expect("script is installed")
     }
 
     /// Runs `lvsd plan` with the daemon's file.

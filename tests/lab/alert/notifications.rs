@@ -103,14 +103,14 @@ fn each_event_is_reported_once_by_mail_webhook_and_program() {
     }
     until_reported(others.iter().map(|index| is_dead(*index)).collect());
     until_reported(vec![
-        "cluster: no majority with a DC is heard".to_owned(),
+        "cluster: no majority with a leader is heard".to_owned(),
         format!("vip web: no majority renewed the lease of {} in time; released", NAMES[owner]),
     ]);
     for index in &others {
         cluster.start_again(*index);
     }
     until_reported(others.iter().map(|index| is_back(*index)).collect());
-    until_reported(vec!["cluster: a majority has a DC".to_owned()]);
+    until_reported(vec!["cluster: a majority has a leader".to_owned()]);
 
     wait_until_settled(&cluster);
     let sorted = |mut events: Vec<String>| {

@@ -86,7 +86,7 @@ pub enum ReplaceError {
     },
     /// This node does not belong to a majority with an elected coordinator (DC).
     #[error(
-        "no majority of nodes with a DC is heard: this director can read the document, but cannot change it"
+        "no majority of nodes with a leader is heard: this director can read the document, but cannot change it"
     )]
     Minority,
     /// The cluster declined to commit the submitted cluster document, for the enclosed reason.

@@ -57,7 +57,7 @@ fn the_text_shows_no_service_as_served_without_its_vip() {
 fn a_minority_claims_only_what_it_knows() {
     says(NoQuorum, |it| cluster(it).nodes[0].state = NodeState::Left, "No service is served. ");
     says(NoQuorum, |it| it.services[0].vip = None, "7 of 8 services are not served by this director");
-    says(NoQuorum, |it| cluster(it).votes = 2, "have not elected a DC yet.");
+    says(NoQuorum, |it| cluster(it).votes = 2, "have not elected a leader yet.");
     let freeze = |it: &mut Status| (cluster(it).policy, it.vips[0].mine) = (Policy::Freeze, true);
     says(NoQuorum, freeze, "Another director may answer for the same VIPs.");
     let routed = |it: &mut Status| {

@@ -50,7 +50,7 @@ impl Availability {
 pub(super) struct Availabilities<'a> {
     history: &'a History,
     status: &'a Status,
-    deliveries: Deliveries<'a>,
+    deliveries: &'a Deliveries<'a>,
     is_daemon_starting: bool,
     is_file_new: bool,
     previous: Option<&'a Row>,
@@ -61,7 +61,7 @@ pub(super) struct Availabilities<'a> {
 }
 
 impl<'a> Availabilities<'a> {
-    pub(super) fn new(history: &'a History, status: &'a Status) -> Self {
+    pub(super) fn new(history: &'a History, status: &'a Status, deliveries: &'a Deliveries<'a>) -> Self {
         let now = status.generated_at;
         let step = Range::QuarterHour.step();
         let previous = history.rows(Range::QuarterHour).rfind(|row| row.start + step <= now.as_second());
@@ -85,7 +85,7 @@ impl<'a> Availabilities<'a> {
         Self {
             history,
             status,
-            deliveries: Deliveries::new(status),
+            deliveries,
             is_daemon_starting: history
                 .started_at
                 .is_some_and(|start| now.duration_since(start).abs() < START_TIME),

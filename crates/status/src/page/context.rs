@@ -75,15 +75,6 @@ impl<'a> Context<'a> {
         new_connections_at(self.status, node) + "/s"
     }
 
-    /// Whether the owner of the service's VIP is a director whose counters are missing.
-    pub(super) fn lacks_counters(&self, service: &Service) -> bool {
-        let owns = |node: &Node| {
-            let mut vips = self.status.vips.iter();
-            vips.any(|vip| service.has_vip(&vip.name) && vip.owner.as_ref() == Some(&node.name))
-        };
-        self.directors().any(|node| !self.is_counted(node) && owns(node))
-    }
-
     /// Says whose traffic the sums contain.
     pub(super) fn scope(&self) -> String {
         if self.status.cluster.is_none() {

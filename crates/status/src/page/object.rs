@@ -38,7 +38,7 @@ impl<'a> ObjectPage<'a> {
         if let Some(explanation) = &mut explanation
             && let Some((service, realserver)) = cx.realserver(&subject.name)
         {
-            if !cx.lacks_counters(service) {
+            if !cx.deliveries.lacks_counters(service) {
                 explanation.facts.push(("conn/s".to_owned(), rows::rate(realserver)));
             }
             explanation.facts.push(("downtime".to_owned(), rows::downtime(realserver)));

@@ -41,6 +41,8 @@ pub(super) struct Chart {
     /// The bands from the bottom to the top.
     bands: Vec<Band>,
     total: Values,
+    /// The periods in which the total lacks a part or all parts: the start and the width, in percent.
+    unknown: Vec<(String, String)>,
     highest: f64,
     ticks: Vec<(f64, String)>,
     markers: Vec<Marker>,
@@ -87,6 +89,7 @@ impl Chart {
             title: metric.title.to_owned(),
             metric,
             bands,
+            unknown: periods(&unknown_steps(window, metric, parts, &total)),
             total,
             highest,
             ticks: axes::ticks(window),
@@ -151,6 +154,35 @@ fn largest(window: &Window<'_>, metric: Metric, parts: &[Part<'_>]) -> (Vec<(Str
         layers.push((short(part.label), values));
     }
     (layers, total)
+}
+
+/// Whether each step lacks a value. A part counts only from its first value on, because it may not have existed before.
+fn unknown_steps(window: &Window<'_>, metric: Metric, parts: &[Part<'_>], total: &Values) -> Vec<bool> {
+    let mut unknown: Vec<bool> = total.iter().map(Option::is_none).collect();
+    for values in parts.iter().filter_map(|part| window.values(&part.history_name, metric)) {
+        let since_first = zip(&mut unknown, values).skip_while(|(_, value)| value.is_none());
+        for (is_unknown, value) in since_first {
+            *is_unknown |= value.is_none();
+        }
+    }
+    unknown
+}
+
+/// The start and the width of each run of selected steps, in percent. Like an [`area`], a run is extended by half a step.
+#[expect(clippy::cast_precision_loss, reason = "a chart has at most 90 steps")]
+fn periods(steps: &[bool]) -> Vec<(String, String)> {
+    let last = steps.len().saturating_sub(1).max(1) as f64;
+    let edge = |step: usize| ((step as f64 - 0.5) / last * 100.0).clamp(0.0, 100.0);
+    let mut periods = Vec::new();
+    let mut first = 0;
+    for run in steps.chunk_by(PartialEq::eq) {
+        let next = first + run.len();
+        if run.first() == Some(&true) {
+            periods.push((format!("{:.1}", edge(first)), format!("{:.1}", edge(next) - edge(first))));
+        }
+        first = next;
+    }
+    periods
 }
 
 /// Calls [`add`] with the recorded values of a part.

@@ -156,7 +156,7 @@ impl<'a> Table<'a> {
     ) -> Self {
         let realservers = worst(realservers, max, |realserver| realserver.level());
         let total = service.realservers.iter().map(connections).sum();
-        Self { cx, service, realservers, total, is_counted: !cx.lacks_counters(service) }
+        Self { cx, service, realservers, total, is_counted: !cx.deliveries.lacks_counters(service) }
     }
 
     /// A realserver's share of the connections, in percent.

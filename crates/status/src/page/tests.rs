@@ -247,7 +247,7 @@ fn a_service_shows_the_shares_of_its_realservers() {
         it.active_everywhere = active;
         it.inactive_everywhere = 0;
     }
-    let parts = [">75%<", ">25%<", "open connections, peak 40.", "by realserver"];
+    let parts = [">75%<", ">25%<", "open connections, peak 40,", "by realserver"];
     assert_shows(&body(&status, &service("service-0")), &parts);
 }
 

@@ -87,7 +87,7 @@ impl ProblemList<'_> {
         } else {
             "; this director releases its vips"
         };
-        let why = if cluster.votes < cluster.votes_needed { "" } else { ", but they have no DC yet" };
+        let why = if cluster.votes < cluster.votes_needed { "" } else { ", but they have no leader yet" };
         let what = format!("no quorum: {}{why}{consequence}", cluster.heard());
 
         let silent_voter = cluster.nodes.iter().find(|node| node.voter && !node.state.is_heard());

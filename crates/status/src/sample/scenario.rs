@@ -90,7 +90,7 @@ impl Scenario {
         const EXPIRED: &str = "no majority renewed the lease of lb2 in time; released";
         const FAILED: &str = "L7STS 503 Service Unavailable after 4 ms (3 failures in a row); removed";
         const DEGRADED: &str = "degraded: 4 of 5 realservers serve, 1 fails; it was up for 3d 1h";
-        const MOVED: &str = "moved from lb1 to lb2: lb1 has no connection to the DC";
+        const MOVED: &str = "moved from lb1 to lb2: lb1 has no connection to the leader";
         let failover = |ago| {
             [
                 (ago, Kind::LinkDown, "link 1 to lb1", "is silent", "cluster"),
@@ -102,7 +102,7 @@ impl Scenario {
         };
         let mut all = vec![
             (UPTIME, Kind::Applied, FILE, "48 changes", "start"),
-            (UPTIME, Kind::QuorumGained, "cluster", "a majority has a DC", "cluster"),
+            (UPTIME, Kind::QuorumGained, "cluster", "a majority has a leader", "cluster"),
             (UPTIME, Kind::VipMoved, "vip public", "moved to lb1: it had no owner", "cluster"),
             (UPTIME, Kind::VipMoved, "vip internal", "moved to lb2: it had no owner", "cluster"),
             (UPTIME, Kind::VipAcquired, "vip internal", "acquired by lb2", "cluster"),
@@ -120,7 +120,7 @@ impl Scenario {
                 (39, Kind::NodeDead, "node lb3", "is silent on all links", "cluster"),
                 (39, Kind::LeaseExpired, "vip public", EXPIRED, "cluster"),
                 (39, Kind::LeaseExpired, "vip internal", EXPIRED, "cluster"),
-                (39, Kind::QuorumLost, "cluster", "no majority with a DC is heard", "cluster"),
+                (39, Kind::QuorumLost, "cluster", "no majority with a leader is heard", "cluster"),
             ])),
         }
         let events = (1..).zip(all).map(|(id, (ago, kind, object, what, cause))| Event {
@@ -258,7 +258,7 @@ pub(crate) fn kill(status: &mut Status, position: usize, ago: u16) {
             vip.lease = LeaseState::Requested;
             vip.previous_owner = None;
         } else if vip.owner.as_deref() == Some(name) {
-            place(vip, Some("lb2"), noticed, &format!("{name} had no connection to the DC"));
+            place(vip, Some("lb2"), noticed, &format!("{name} had no connection to the leader"));
         }
     }
 }

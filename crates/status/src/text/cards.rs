@@ -12,7 +12,9 @@ use crate::wording::{Level, names};
 use crate::{Finding, ReportedCause, Status};
 
 /// The widths of the indentation, and of the longest label.
-const LABEL_WIDTHS: [usize; 2] = [0, "Effect:".len()];
+const LABEL_WIDTHS: [usize; 2] = [0, "Runbook:".len()];
+/// Where the packages install the manual.
+pub(super) const MANUAL: &str = "/usr/share/doc/lvsd/docs";
 
 pub(super) struct Cards<'a> {
     /// The worst first.
@@ -104,6 +106,7 @@ impl Card<'_> {
                     write_fact(writer, "Before:", change);
                 }
                 write_command(writer, &cause.command);
+                write_fact(writer, "Runbook:", &format!("{MANUAL}/runbooks/{}.md", cause.runbook));
             }
             Self::Problem(Finding { object, what, since, command, .. }) => {
                 writer.paragraph(&[title(&format!("{object}: {what}")), age(*since)]);
@@ -120,12 +123,12 @@ impl Card<'_> {
     }
 }
 
-fn write_fact(writer: &mut StyledWriter, label: &str, text: &str) {
+pub(super) fn write_fact(writer: &mut StyledWriter, label: &str, text: &str) {
     writer.row_with_text(&[Cell::new(""), Cell::new(label)], &LABEL_WIDTHS, &Cell::new(text));
 }
 
 /// A command stays on one line, so that it can be copied.
-fn write_command(writer: &mut StyledWriter, command: &str) {
+pub(super) fn write_command(writer: &mut StyledWriter, command: &str) {
     if !command.is_empty() {
         let [_, width] = LABEL_WIDTHS;
         writer.line(&[Cell::new(""), Cell::new(format!("{:width$}", "Next:")), Cell::whole(command)]);

@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 
 use healthcheck::Reason;
 use jiff::Timestamp;
-use rustc_hash::FxHashSet;
 use support::format::short_age;
 
 use super::table::{Heading, Row, write_table};
 use super::writer::{Cell, StyledWriter};
 use crate::charts::{new_connections, open_at};
-use crate::cluster::{Cluster, LinkState, Node, NodeState};
+use crate::cluster::{Cluster, LinkState, Node};
 use crate::delivery::{Deliveries, Delivery};
 use crate::history::realserver_name;
 use crate::wording::{Level, joined, names};
@@ -36,30 +35,12 @@ pub(super) enum Detail {
 pub(super) struct Objects<'a> {
     status: &'a Status,
     deliveries: Deliveries<'a>,
-    /// The VIPs that a director may serve whose counters are missing.
-    uncounted: FxHashSet<&'a str>,
     now: Timestamp,
 }
 
 impl<'a> Objects<'a> {
     pub(super) fn new(status: &'a Status, now: Timestamp) -> Self {
-        let mut uncounted = FxHashSet::default();
-        if let Some(cluster) = &status.cluster {
-            for vip in status.vips.iter().filter(|vip| !vip.mine) {
-                let owner = vip.owner.as_ref().and_then(|name| cluster.node(name));
-                if owner.is_none_or(|node| !status.is_counted(node)) {
-                    uncounted.insert(vip.name.as_str());
-                }
-            }
-            for vip in &status.routed_vips {
-                let possible = vip.directors.iter().filter(|director| director.advertised != Some(false));
-                let mut nodes = possible.filter_map(|director| cluster.node(&director.node));
-                if nodes.any(|node| node.state != NodeState::Left && !status.is_counted(node)) {
-                    uncounted.insert(vip.name.as_str());
-                }
-            }
-        }
-        Self { status, deliveries: Deliveries::new(status), uncounted, now }
+        Self { status, deliveries: Deliveries::new(status), now }
     }
 
     pub(super) fn write_nodes(&self, writer: &mut StyledWriter, cluster: &Cluster, detail: Detail) {
@@ -170,8 +151,6 @@ impl<'a> Objects<'a> {
 
     fn owned_vip(&self, vip: &'a Vip, detail: Detail) -> VipEntry<'a> {
         let (level, location) = self.deliveries.location(vip);
-        // "no owner" would invite an operator to add an address that another director may have.
-        let is_unknown = vip.owner.is_none() && self.deliveries.of_vip(&vip.name) == Delivery::Unknown;
         let note = if detail == Detail::List {
             vip.remark()
         } else {
@@ -186,7 +165,7 @@ impl<'a> Objects<'a> {
         VipEntry {
             name: &vip.name,
             addresses: vip.address_texts(),
-            state: Cell::coloured(level, if is_unknown { "owner unknown" } else { location.as_str() }),
+            state: Cell::coloured(level, location),
             age: self.age(vip.state_since()),
             note,
         }
@@ -305,10 +284,8 @@ impl<'a> Objects<'a> {
         }
     }
 
-    /// Without the counters of the VIP's owner, a sum of 0 would claim that the service has no clients.
     fn counter(&self, service: &Service, value: &str) -> Cell {
-        let is_unknown = service.vips().any(|vip| self.uncounted.contains(vip));
-        Cell::new(if is_unknown { NO_VALUE } else { value })
+        Cell::new(if self.deliveries.lacks_counters(service) { NO_VALUE } else { value })
     }
 }
 

@@ -61,10 +61,3 @@ fn control_characters_never_reach_the_terminal() {
     assert!(!text.contains(|c: char| c != '\n' && c.is_control()), "{text:?}");
     assert!(!text.contains('\u{202e}'));
 }
-
-#[test]
-fn a_long_command_of_the_doctor_is_complete() {
-    let command = format!("iptables -I DOCKER-USER -s {} -j ACCEPT", ["192.0.2.100"; 100].join(","));
-    let findings = vec![crate::Code::DockerDropsForwarding.finding("host", "drops", &command)];
-    assert!(diagnosis(&Diagnosis { findings, ..Diagnosis::default() }, false).contains(&command));
-}

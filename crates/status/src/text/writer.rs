@@ -4,6 +4,7 @@ use support::format::truncated;
 use unicode_width::UnicodeWidthStr;
 
 use super::Style;
+use super::wrap::{self, visible_width};
 use crate::wording::Level;
 
 #[derive(Clone, Copy)]
@@ -28,7 +29,7 @@ impl Cell {
         Self { text: truncated(text.as_ref(), Self::MAX), level: None, align: Align::Left }
     }
 
-    /// A cell for a command, which can list all realservers and could do harm if it were cut off.
+    /// A cell for a reason or a command, which can list all realservers and could mislead if it were cut off.
     pub(super) fn whole(text: &str) -> Self {
         Self { text: truncated(text, usize::MAX), level: None, align: Align::Left }
     }
@@ -125,6 +126,11 @@ impl StyledWriter {
         }
     }
 
+    /// Writes cells like [`Self::line`], but wraps them like a row.
+    pub(super) fn heading(&mut self, cells: &[Cell]) {
+        self.row(cells, &vec![0; cells.len()]);
+    }
+
     /// Writes a table row. A cell that would exceed the width of the terminal starts a continuation line.
     pub(super) fn row(&mut self, cells: &[Cell], widths: &[usize]) {
         self.write_cells(cells, widths);
@@ -139,8 +145,10 @@ impl StyledWriter {
             return;
         }
         let mut indent = Self::column_after(widths);
-        if column > 0 && !self.fits_beside(widths, &text.text) {
-            self.text.push('\n');
+        if !self.fits_beside(widths, &text.text) {
+            if column > 0 {
+                self.text.push('\n');
+            }
             column = 0;
             indent = Self::TEXT_INDENT;
         }
@@ -155,7 +163,8 @@ impl StyledWriter {
 
     pub(super) fn fits_beside(&self, widths: &[usize], text: &str) -> bool {
         let room = self.width().saturating_sub(Self::column_after(widths));
-        text.width() <= room || (room >= Self::MIN_TEXT_WIDTH && words(text).all(|word| word.width() <= room))
+        text.width() <= room
+            || (room >= Self::MIN_TEXT_WIDTH && words(text).iter().all(|word| word.width() <= room))
     }
 
     /// Writes texts with a space between them, and wraps between words.
@@ -167,7 +176,7 @@ impl StyledWriter {
     pub(super) fn indented(&mut self, depth: usize, text: impl AsRef<str>) {
         let indent = Self::GAP.repeat(depth);
         self.text.push_str(&indent);
-        self.wrap(&[Cell::new(text)], indent.len());
+        self.wrap(&[Cell::whole(text.as_ref())], indent.len());
     }
 
     /// Writes a paragraph whose lines begin at `indent`. The current line has already reached that column.
@@ -216,13 +225,28 @@ impl StyledWriter {
                     spaces = Self::INDENT;
                 }
                 self.text.extend(std::iter::repeat_n(' ', spaces));
-                self.write(cell);
-                column += spaces + size;
+                column = self.write_wrapped(cell, column + spaces);
                 spaces = 0;
             }
             spaces += after + Self::GAP.len();
         }
         column
+    }
+
+    /// Writes a cell that begins at `column`, in several lines if necessary. Returns the column after it.
+    fn write_wrapped(&mut self, cell: &Cell, column: usize) -> usize {
+        let mut end = column;
+        for (position, text) in
+            wrap::wrap(&cell.text, self.width().saturating_sub(column)).into_iter().enumerate()
+        {
+            if position > 0 {
+                self.text.push('\n');
+                self.text.push_str(&" ".repeat(column));
+            }
+            end = column + text.width();
+            self.write(&Cell { text, level: cell.level, align: cell.align });
+        }
+        end
     }
 
     fn write(&mut self, cell: &Cell) {
@@ -242,22 +266,12 @@ impl StyledWriter {
     }
 }
 
-/// A command in backticks counts as one word, so that it can be copied. So does a whole text in parentheses, such as an age.
-fn words(text: &str) -> impl Iterator<Item = &str> {
+/// A whole text in parentheses, such as an age, counts as one word.
+fn words(text: &str) -> Vec<&str> {
     let is_aside = text.starts_with('(') && text.trim_end_matches(',').ends_with(')');
-    let mut is_in_command = false;
-    text.split(move |character: char| {
-        if character == '`' {
-            is_in_command = !is_in_command;
-        }
-        character == ' ' && !is_in_command && !is_aside
-    })
-}
-
-/// The width of a line without its colour codes.
-fn visible_width(line: &str) -> usize {
-    let mut parts = line.split('\x1b');
-    let before_codes = parts.next().unwrap_or_default();
-    let after_codes = parts.filter_map(|part| part.split_once('m')).map(|(_code, text)| text.width());
-    before_codes.width() + after_codes.sum::<usize>()
+    if is_aside && text.width() <= StyledWriter::MIN_TEXT_WIDTH {
+        vec![text]
+    } else {
+        wrap::words(text).collect()
+    }
 }

@@ -208,7 +208,7 @@ async fn a_command_ends_when_its_effect_is_reached() {
     assert!(!waiting.is_finished());
     sender.send_modify(|report| Arc::make_mut(report).view = view(Some(1), Some(1), LeaseState::None));
     let text = waiting.await.unwrap().unwrap();
-    assert!(text.starts_with("vip web: moved to b, until `lvsd vip release web`; it took "), "{text}");
+    assert!(text.starts_with("vip web: moved to b, until `lvsd vip unmove web`; it took "), "{text}");
 }
 
 #[tokio::test]
@@ -229,7 +229,7 @@ async fn a_command_that_times_out_says_why() {
         (
             move_web(Some(1)),
             alone,
-            "vip web: accepted, but not completed: no majority of nodes with a DC is heard",
+            "vip web: accepted, but not completed: no majority of nodes with a leader is heard",
         ),
         (online, silent, "node b: accepted, but not completed: it is not heard"),
     ];

@@ -3,8 +3,8 @@ use support::events::{Event, Events, Kind};
 
 use super::*;
 use crate::charts::NEW;
-use crate::history::{History, Range};
-use crate::sample::{many, now, rich};
+use crate::history::{History, Range, node_name};
+use crate::sample::{Scenario, many, now, rich};
 use crate::{RealserverState, ServiceState, Status};
 
 fn record(history: &mut History, age: i64, status: &Status) {
@@ -79,4 +79,32 @@ fn a_strip_shows_an_outage_of_one_step() {
     }
     let strip = Strip::new(&history.window(Range::QuarterHour, now()), "service-0");
     assert_eq!(strip.paths, [(Level::Good, "M0 2h28M29 2h1".into()), (Level::Bad, "M28 2h1".into())]);
+}
+
+#[test]
+fn the_traffic_of_a_director_that_is_not_heard_is_unknown_instead_of_zero() {
+    let [healthy, no_quorum] = [Scenario::Healthy, Scenario::NoQuorum].map(Scenario::status);
+    let mut history = History::default();
+    for step in (0..=10).rev() {
+        record(&mut history, step * 10, if (3..=4).contains(&step) { &no_quorum } else { &healthy });
+    }
+    let window = history.window(Range::QuarterHour, now()).fitted();
+    let service = &healthy.services[0].name;
+    let nodes = ["lb1", "lb2"].map(|name| Part::new(name, node_name(name)));
+    for parts in [&[Part::new(service, service.clone())][..], &nodes] {
+        let chart = Chart::new(&window, NEW, parts, |_| true);
+        assert_eq!(chart.bands[0].values[6..8], [None, None]);
+        assert_eq!(chart.unknown, [("55.0".to_owned(), "20.0".to_owned())]);
+    }
+}
+
+#[test]
+fn the_time_before_a_new_service_is_not_unknown() {
+    let mut history = History::default();
+    for step in (0..=10).rev() {
+        record(&mut history, step * 10, &many(if step > 5 { 1 } else { 2 }, 1, RealserverState::Up));
+    }
+    let parts = ["service-0", "service-1"].map(|name| Part::new(name, name.to_owned()));
+    let chart = Chart::new(&history.window(Range::QuarterHour, now()).fitted(), NEW, &parts, |_| true);
+    assert_eq!(chart.unknown, []);
 }

@@ -59,10 +59,11 @@ fn compare(name: &str, actual: &str) {
     assert!(actual == std::fs::read_to_string(&path).unwrap(), "{path} differs from:\n{actual}");
 }
 
-/// Only the released first line and commands may be wider than the terminal.
+/// Only the released first line, commands and paths may be wider than the terminal.
 #[track_caller]
 fn assert_fits(text: &str, width: usize) {
-    for line in text.lines().skip(1).filter(|line| !line.starts_with("  Next:")) {
+    for line in text.lines().skip(1).filter(|line| !line.starts_with("  Next:") && !line.starts_with("    /"))
+    {
         assert!(line.width() <= width && !line.ends_with(' '), "{width}: {line:?} in\n{text}");
     }
 }
