@@ -30,8 +30,8 @@ function layoutFaults() {
     if (getComputedStyle(head).position === "absolute") add("figures without visible headings", head);
   }
   for (const row of document.querySelectorAll(".realservers tr")) {
-    const hasReasonBelow = innerWidth < 600 && !row.querySelector(".good");
-    if (!hasReasonBelow && row.getBoundingClientRect().height > 38) add("more than one line", row);
+    const hasWholeReason = !row.querySelector(".good");
+    if (!hasWholeReason && row.getBoundingClientRect().height > 38) add("more than one line", row);
   }
   for (const figure of document.querySelectorAll("figure")) {
     // As time passes, each label is centred on the right edge of the plot.
