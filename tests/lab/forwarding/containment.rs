@@ -80,17 +80,24 @@ fn a_masquerade_rule_of_the_host_spares_a_reply_that_conntrack_does_not_expect()
         firewall::masquerade(&topology.director);
         let entry = if vip == VIP { realserver.toml() } else { realserver.toml6() };
         let file = config(&service(&format!("vip = '{name}'\nport = 81"), [entry]));
-        let _director = Director::start(&topology.director, &format!("{file}[host]\nconntrack = true\n"));
+        let director = Director::start(&topology.director, &format!("{file}[host]\nconntrack = true\n"));
         let mut client = topology.client.enter(|| TcpStream::connect((vip, 81))).unwrap();
         client.set_read_timeout(Some(TIMEOUT)).unwrap();
         let (mut server, _) = listener.accept().unwrap();
 
-        firewall::flush_conntrack(&topology.director);
-        server.write_all(b"data").unwrap();
-        client.read_exact(&mut [0; 4]).expect(vip);
-        client.write_all(b"more").unwrap();
-        server.set_read_timeout(Some(TIMEOUT)).unwrap();
-        server.read_exact(&mut [0; 4]).expect(vip);
+        let mut exchange = || {
+            firewall::flush_conntrack(&topology.director);
+            server.write_all(b"data").unwrap();
+            client.read_exact(&mut [0; 4]).expect(vip);
+            client.write_all(b"more").unwrap();
+            server.set_read_timeout(Some(TIMEOUT)).unwrap();
+            server.read_exact(&mut [0; 4]).expect(vip);
+        };
+        exchange();
+
+        // The deleted service drains.
+        reload(&director, &format!("{}[host]\nconntrack = true\n", config("")));
+        exchange();
     }
 }
 

@@ -501,7 +501,7 @@ impl RuleSet {
             heartbeats: heartbeat_rules(config),
             services: sources.iter().flat_map(|source| source.rules(config, marks)).collect(),
             primary_vips: PrimaryVips::new(config),
-            replies: replies::rules(config),
+            replies: replies::rules(config, sources, marks),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
             host: config.host.masquerade.iter().flat_map(masquerade_rules).collect(),
             standalone: config.cluster.is_none(),

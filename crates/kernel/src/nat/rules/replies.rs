@@ -7,21 +7,25 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use config::{Config, VirtualService};
-use ipvs::{Endpoint, Family, Forward};
+use config::{Config, Marks, PortGroup};
+use ipvs::Family;
 
+use super::services::{ServiceSource, Source};
 use super::{Action, Match, Rule, ip_keyword, set_text};
 
-/// One rule for each family.
-pub(super) fn rules(config: &Config) -> Vec<Rule> {
+/// One rule for each family, for the configured and the draining services.
+pub(super) fn rules(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Vec<Rule> {
     if !config.keeps_source() {
         return Vec::new();
     }
     let mut addresses = BTreeSet::new();
     let mut has_foreign_mark = false;
-    for service in config.services.iter().filter(|service| has_plain_nat(service)) {
-        addresses.extend(service.endpoints().map(Endpoint::address));
-        has_foreign_mark |= service.endpoints().next().is_none();
+    // A service by direct routing counts too, because it can still have connections from before a change of its method.
+    for service in sources.iter().filter(|service| !matches!(service.source, Source::Translated(_))) {
+        match PortGroup::of(service.id, marks) {
+            Some(group) => _ = addresses.insert(group.address),
+            None => has_foreign_mark = true,
+        }
     }
     // A service with an operator's firewall mark can have clients at any VIP.
     if has_foreign_mark {
@@ -41,12 +45,6 @@ pub(super) fn rules(config: &Config) -> Vec<Rule> {
         }
     }
     rules
-}
-
-fn has_plain_nat(service: &VirtualService) -> bool {
-    let has_nat = service.servers().any(|(_, server)| server.forward == Forward::Masquerade);
-    // A service that lvsd only checks has no IDs.
-    has_nat && !service.source_nat && !service.ids.is_empty()
 }
 
 /// Conntrack has seen the packet before IPVS changed it. That tells a reply from the packet of a program that sends from a VIP.
