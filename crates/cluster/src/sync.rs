@@ -938,9 +938,8 @@ impl Context {
         let counters = self.counters.latest();
         let untranslated = self.feed.mirror().untranslated(|group| vip_filter.contains(group));
         let tallies = untranslated.into_iter().map(|(target, counts)| {
-            // A connection that its realserver has reset lacks both entries.
             let ended = counters.lacking.get(&target).copied().unwrap_or_default();
-            target.group.tally(select(counts).saturating_sub(ended).into())
+            target.group.tally(select(counts.without_ended(ended)).into())
         });
         tallies.sum()
     }

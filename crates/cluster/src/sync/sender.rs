@@ -88,8 +88,6 @@ struct Reported {
     mirrored: Tally,
     /// The connections whose translation the peer cannot have, even if it counts their copies.
     untranslated: u64,
-    /// Whether `total` leaves out connections whose conntrack entry only the peer may still have.
-    has_absent: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -273,17 +271,12 @@ impl Sender<'_> {
     }
 
     fn on_synced(&mut self, synced: u64, now: Instant) {
-        let Some(Reported { total, mirrored, untranslated, has_absent }) = self.totals.pop_front() else {
-            return;
-        };
+        let Some(Reported { total, mirrored, untranslated }) = self.totals.pop_front() else { return };
         // The peer omits `Active` if that count equals `Synced`, or if the format level lacks the message.
         let synced_active = self.synced_active.take().unwrap_or(synced);
         let synced_local = std::mem::take(&mut self.synced_local);
-        let translated = if untranslated > 0 || has_absent {
-            synced.min(total.saturating_sub(untranslated))
-        } else {
-            synced
-        };
+        // The peer can have copies of connections that `total` leaves out.
+        let translated = synced.min(total.saturating_sub(untranslated));
         let surviving = translated.saturating_sub(synced_local);
         self.context.reporter.sending(self.peer, |direction| direction.set_counts(surviving, total, now));
 
@@ -411,7 +404,6 @@ impl Sender<'_> {
             total,
             mirrored,
             untranslated: untranslated.all + owner::backlog(self.context),
-            has_absent: absent.all > 0,
         });
         self.writer.send(&Message::Owned { total, vips: vips.into_iter().collect() }).await
     }

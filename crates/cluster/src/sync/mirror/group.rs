@@ -127,6 +127,12 @@ pub(in crate::sync) struct Untranslated {
 }
 
 impl Untranslated {
+    /// Leaves out connections that their realserver has reset. They lack both entries, so a lookup usually finds them absent.
+    pub(in crate::sync) const fn without_ended(self, ended: u32) -> Self {
+        let remaining = ended.saturating_sub(self.absent);
+        Self { missing: self.missing.saturating_sub(remaining), absent: self.absent.saturating_sub(ended) }
+    }
+
     /// The number that includes this entry.
     const fn counter(&mut self, value: Value) -> Option<&mut u32> {
         match value.translation() {

@@ -316,3 +316,12 @@ fn a_closed_connection_stays_as_long_as_the_kernel_may_have_it() {
         assert_eq!(mirror.insert(&other_server, at(now), at(now)).is_rescheduled, is_known);
     }
 }
+
+#[test]
+fn an_ended_connection_leaves_only_one_of_the_counts_without_a_conntrack_entry() {
+    let remaining = |ended| {
+        let counts = Untranslated { missing: 3, absent: 2 }.without_ended(ended);
+        (counts.missing, counts.absent)
+    };
+    assert_eq!([0, 2, 4, 9].map(remaining), [(3, 2), (3, 0), (1, 0), (0, 0)]);
+}
