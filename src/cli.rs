@@ -396,7 +396,7 @@ fn write_manual_pages(command: clap::Command, directory: &Path) -> anyhow::Resul
     while let Some(command) = commands.pop() {
         commands.extend(command.get_subcommands().filter(|command| !command.is_hide_set()).cloned());
         let page = Man::new(command).section("8").manual("lvsd");
-        page.generate_to(directory).with_context(|| format!("write to {}", directory.display()))?;
+        page.generate_to(directory).with_context(|| format!("cannot write to {}", directory.display()))?;
     }
     Ok(ExitCode::SUCCESS)
 }

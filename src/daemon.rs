@@ -85,7 +85,7 @@ pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()
 
     let warnings = settings.as_ref().map_or_default(ClusterSettings::warnings);
     let node = settings.as_ref().map_or(node, |settings| settings.node().to_owned());
-    let watchdog = Watchdog::start().context("start the thread that detects hung components")?;
+    let watchdog = Watchdog::start().context("cannot start the thread that detects hung components")?;
     let (kernel, nat) = open_kernel(settings.as_ref(), &store, &watchdog)?;
     stale_vips::release_removed_vips(&store, settings.as_ref())?;
     let events = Events::default();
@@ -104,7 +104,8 @@ pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()
     let runtime = new_runtime()?;
     let mut removal = RemovalWatch::new(cluster.as_ref().map(cluster::Handle::inquiry), directory.clone());
     let (director, ending) = runtime.block_on(async {
-        let socket = Socket::bind(socket).with_context(|| format!("listen at {}", socket.display()))?;
+        let socket =
+            Socket::bind(socket).with_context(|| format!("cannot listen at {}", socket.display()))?;
         let own_names = vec![node.clone(), node_name(None)?];
         let mut signals = Signals::register()?;
 
@@ -124,7 +125,7 @@ pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()
         }
 
         let parts = DirectorParts {
-            checks: Checks::start(store.directory(), watchdog.clone()).context("start the checks")?,
+            checks: Checks::start(store.directory(), watchdog.clone()).context("cannot start the checks")?,
             store,
             kernel,
             events: events.clone(),
@@ -230,7 +231,7 @@ fn prepare_cluster(
     if let Some(intent) = &intent {
         intent
             .complete(directory, config, &mut settings)
-            .with_context(|| format!("store the new cluster in {}", directory.display()))?;
+            .with_context(|| format!("cannot store the new cluster in {}", directory.display()))?;
     }
     let was_standalone = settings.was_standalone;
     let handle = cluster::Handle::prepare(
@@ -296,7 +297,7 @@ fn open_kernel(
     } else {
         (kernel::Handle::new(NullKernel), RulesThread::start(NullKernel))
     };
-    Ok((kernel, nat.context("start the thread for NAT rules")?))
+    Ok((kernel, nat.context("cannot start the thread for NAT rules")?))
 }
 
 struct StartedDirector {
@@ -319,8 +320,8 @@ async fn start_director(
         drop(ready.send((director.status(), director.page_settings())));
         Box::pin(director.run(requests)).await
     };
-    let thread =
-        threads::spawn_runtime("director", runtime, run).context("start the thread of the director")?;
+    let thread = threads::spawn_runtime("director", runtime, run)
+        .context("cannot start the thread of the director")?;
     let Ok((status, page_settings)) = status.await else {
         join(thread)?;
         bail!("the director ended at its start");
@@ -337,7 +338,7 @@ pub fn node_name(given: Option<&str>) -> anyhow::Result<String> {
     if let Some(given) = given {
         return Ok(given.to_owned());
     }
-    let name = nix::unistd::gethostname().context("read the host name")?;
+    let name = nix::unistd::gethostname().context("cannot read the host name")?;
     Ok(name.to_string_lossy().into_owned())
 }
 
@@ -347,7 +348,7 @@ fn new_runtime() -> anyhow::Result<Runtime> {
         .thread_keep_alive(2 * history::INTERVAL)
         .enable_all()
         .build()
-        .context("start a runtime")
+        .context("cannot start a runtime")
 }
 
 fn notify_manager(states: &[sd_notify::NotifyState<'_>]) {

@@ -419,7 +419,7 @@ impl Director {
         self.reconciler.discard_plan();
         self.leave(shutdown, false).await;
         if let Err(error) = self.reconciler.forget_cluster_addresses() {
-            tracing::warn!(%error, "the next start removes the addresses of the cluster's vips again");
+            tracing::warn!(%error, "the next start removes the addresses of the cluster's VIPs again");
         }
     }
 }

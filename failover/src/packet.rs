@@ -16,16 +16,16 @@ use crate::claim_frames::{OFFSET_IN_ARP, OFFSET_IN_SOLICITATION};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PacketError {
-    #[error("open a packet socket (this needs CAP_NET_RAW)")]
+    #[error("cannot open a packet socket (this needs CAP_NET_RAW)")]
     Open(#[source] io::Error),
-    #[error("send a frame of {length} bytes on interface {interface}")]
+    #[error("cannot send a frame of {length} bytes on interface {interface}")]
     Send {
         interface: u32,
         length: usize,
         #[source]
         cause: io::Error,
     },
-    #[error("listen on interface {interface}")]
+    #[error("cannot listen on interface {interface}")]
     Listen {
         interface: u32,
         #[source]

@@ -87,8 +87,8 @@ async fn change_pins(
     }
 
     let Some(calls) = calls else {
-        ensure!(expected.is_none(), "this director is not in a cluster; leave the fingerprint out");
-        ensure!(without.is_empty(), "this director is not in a cluster; leave --without out");
+        ensure!(expected.is_none(), "this director is not in a cluster; omit the fingerprint");
+        ensure!(without.is_empty(), "this director is not in a cluster; omit --without");
         let message = if print {
             "this director has no cluster, and therefore no fingerprint"
         } else if off {

@@ -61,7 +61,7 @@ impl Files {
         let mut event_file = EventFile::new(history_path.with_file_name(EVENT_FILE), api.events.clone());
         if let Err(error) = event_file.load() {
             let what = format!(
-                "cannot read {}: {error}; the log has the missing events",
+                "lvsd cannot read {}: {error}; the log has the missing events",
                 event_file.path().display()
             );
             api.events.record(Kind::StateError, "events", what, CAUSE);
@@ -76,8 +76,9 @@ impl Files {
             && let Err(error) = &result
         {
             let path = self.event_file.path().display();
-            let what =
-                format!("cannot write {path}: {error}; after a restart, only the log has the new events");
+            let what = format!(
+                "lvsd cannot write {path}: {error}; after a restart, only the log has the new events"
+            );
             self.api.events.record(Kind::StateError, "events", what, CAUSE);
         }
         self.have_events_failed = result.is_err();
@@ -90,7 +91,7 @@ impl Files {
             && let Err(error) = &result
         {
             let path = self.history_path.display();
-            let what = format!("cannot write {path}: {error}; its charts end with the daemon");
+            let what = format!("lvsd cannot write {path}: {error}; a restart will lose the charts");
             self.api.events.record(Kind::StateError, "history", what, CAUSE);
         }
         self.has_history_failed = result.is_err();
@@ -236,7 +237,7 @@ impl StatusApi {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             Err(error) => error.to_string(),
         };
-        let what = format!("cannot read {}: {problem}; the charts begin again", path.display());
+        let what = format!("lvsd cannot read {}: {problem}; the charts start empty", path.display());
         self.events.record(Kind::StateError, "history", what, CAUSE);
     }
 }

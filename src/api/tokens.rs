@@ -59,7 +59,7 @@ impl Tokens {
         // An event for each wrong token would displace all other events.
         let is_power_of_ten = total == 10_u64.pow(total.ilog10());
         if is_power_of_ten {
-            let what = format!("the status page got a wrong token ({total} since the start)");
+            let what = format!("the status page got a request with a wrong token ({total} since the start)");
             self.events.record(Kind::Warned, "status", what, Cause::Operator);
         }
 

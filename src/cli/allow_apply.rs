@@ -100,7 +100,7 @@ impl Unit {
 
     /// Lets the unit create and rename files beside `file`. Returns lines for the operator.
     fn allow_writing(&self, file: &str) -> anyhow::Result<Vec<String>> {
-        let mut directory = fs::canonicalize(file).with_context(|| format!("find {file}"))?;
+        let mut directory = fs::canonicalize(file).with_context(|| format!("cannot find {file}"))?;
         directory.pop();
         let mut lines = Vec::new();
         if let Some(line) = write_drop_in(&[&directory])? {
@@ -131,7 +131,7 @@ impl Unit {
             return Ok(Vec::new());
         }
 
-        fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
+        fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))?;
         // This fails if the unit has other drop-ins.
         let _ = fs::remove_dir(DROP_INS);
         systemctl(&["daemon-reload"])?;
@@ -154,7 +154,7 @@ pub(super) fn write_drop_in(directories: &[&Path]) -> anyhow::Result<Option<Stri
     }
     fs::create_dir_all(DROP_INS)
         .and_then(|()| fs::write(&path, text))
-        .with_context(|| format!("write {}", path.display()))?;
+        .with_context(|| format!("cannot write {}", path.display()))?;
     Ok(Some(format!("wrote {}", path.display())))
 }
 

@@ -1,7 +1,7 @@
 //! `lvsd cib`.
 
 use std::fs::File;
-use std::io::{self, Read as _, Write};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -18,7 +18,10 @@ use lvsd::support::format::{count, printable};
 use serde_json::json;
 
 use super::client::converse;
-use super::output::{Format, JsonDiagnostic, exit_status, print_json, print_validation};
+use super::output::{
+    Format, JsonDiagnostic, exit_status, print_json, print_listing, print_message, print_progress,
+    print_remark, print_text, print_validation,
+};
 
 const PART: &str = "a part of a document, so references are not checked";
 
@@ -105,7 +108,7 @@ pub(super) struct ChangeOptions {
 pub(super) fn cib(socket: &Path, command: CibCommand, Format { json }: Format) -> anyhow::Result<ExitCode> {
     match command {
         CibCommand::Query { xml: true, .. } if json => {
-            bail!("--xml and --json exclude each other; leave one out")
+            bail!("--xml and --json exclude each other; omit one")
         }
         CibCommand::Query { .. } if json => query_json(socket),
         CibCommand::Query { xml: false, .. } => query(socket, Form::Toml),
@@ -119,7 +122,7 @@ pub(super) fn cib(socket: &Path, command: CibCommand, Format { json }: Format) -
         CibCommand::Verify { file: None, .. } => {
             let (document, Committed { ping_hosts, timing, .. }) = active_document(socket)?;
             for finding in &timing {
-                eprintln!("lvsd.toml: {}", printable(finding));
+                print_remark(format_args!("lvsd.toml: {}", printable(finding)));
             }
             Ok(verify("cib", &document, Some(ping_hosts)))
         }
@@ -139,9 +142,9 @@ fn source(xml: bool) -> Source {
 fn query(socket: &Path, form: Form) -> anyhow::Result<ExitCode> {
     let Committed { quorate, text, .. } = fetch(socket, form)?;
     if !quorate {
-        eprintln!("no quorum: other nodes may have a later document");
+        print_remark("this node has no quorum, so other nodes may have a later document");
     }
-    print(&text)?;
+    print_text(&text)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -170,13 +173,13 @@ fn read_document(file: &Path, source: Source) -> anyhow::Result<Option<Imported>
     match read(&read_file(file)?, source, XML) {
         Ok(document) => {
             for note in &document.notes {
-                eprintln!("{name}: {}", printable(note));
+                print_remark(format_args!("{name}: {}", printable(note)));
             }
             Ok(Some(document))
         }
         Err(error) => {
             for line in error.to_string().lines() {
-                eprintln!("{name}: error: {}", printable(line));
+                print_remark(format_args!("{name}: error: {}", printable(line)));
             }
             Ok(None)
         }
@@ -192,7 +195,7 @@ fn read_file(file: &Path) -> anyhow::Result<Vec<u8>> {
     } else {
         File::open(file).and_then(|file| file.take(max).read_to_end(&mut bytes))
     };
-    read.with_context(|| format!("read {}", display_name(file)))?;
+    read.with_context(|| format!("cannot read {}", display_name(file)))?;
     if bytes.len() > MAX_FILE_BYTES {
         // Do not decode an oversized file: without its byte-order mark, the truncated text could pass the size limit.
         return Ok(bytes);
@@ -207,17 +210,17 @@ fn display_name(file: &Path) -> String {
 /// Prints the errors and warnings of a cluster document (CIB).
 fn verify(name: &str, Imported { cib, whole, .. }: &Imported, ping_hosts: Option<u32>) -> ExitCode {
     if !whole {
-        eprintln!("{name}: {PART}");
+        print_remark(format_args!("{name}: {PART}"));
         return ExitCode::SUCCESS;
     }
     let findings = lint(cib, ping_hosts);
     for finding in &findings {
-        eprintln!("{name}: {}", printable(&finding.to_string()));
+        print_remark(format_args!("{name}: {}", printable(&finding.to_string())));
     }
     if findings.iter().any(Diagnostic::is_error) {
         return ExitCode::FAILURE;
     }
-    println!("{name}: {}", summary(cib));
+    print_progress(format_args!("{name}: {}", summary(cib)));
     ExitCode::SUCCESS
 }
 
@@ -278,7 +281,7 @@ fn compare(socket: &Path, files: &[PathBuf], source: Source, json: bool) -> anyh
             {
                 let notes = match_declaration(&mut new.cib, &old.cib)?;
                 for line in notes {
-                    eprintln!("{}", printable(&line));
+                    print_remark(printable(&line));
                 }
             }
             (Some(old), new)
@@ -292,14 +295,15 @@ fn compare(socket: &Path, files: &[PathBuf], source: Source, json: bool) -> anyh
     if json {
         print_json(&json!({ "changes": changes }))?;
     } else {
-        print(&changes.iter().map(|change| printable(change) + "\n").collect::<String>())?;
+        print_listing(&changes.iter().map(|change| printable(change) + "\n").collect::<String>())?;
     }
     Ok(if changes.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn set(socket: &Path, file: &Path, options: &ChangeOptions) -> anyhow::Result<ExitCode> {
     let name = display_name(file);
-    let constraints = Cib::read_constraints(&read_file(file)?).with_context(|| format!("read {name}"))?;
+    let constraints =
+        Cib::read_constraints(&read_file(file)?).with_context(|| format!("cannot read {name}"))?;
     if constraints.is_empty() {
         bail!("{name} has no [[location]], [[colocation]] or [[order]]");
     }
@@ -344,21 +348,15 @@ fn replace(
     }
 
     for line in &notes {
-        eprintln!("{}", printable(line));
+        print_remark(printable(line));
     }
-    print(&preview.iter().map(|line| printable(line) + "\n").collect::<String>())?;
+    print_listing(&preview.iter().map(|line| printable(line) + "\n").collect::<String>())?;
     if done {
-        println!("{message}");
+        print_message(message)?;
         return Ok(ExitCode::SUCCESS);
     }
     for line in message.lines() {
-        eprintln!("{}", printable(line));
+        print_remark(printable(line));
     }
     Ok(ExitCode::FAILURE)
-}
-
-fn print(text: &str) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes())?;
-    out.flush()
 }

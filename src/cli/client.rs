@@ -45,7 +45,7 @@ impl Daemon {
         // The socket does not use TLS. Without a configuration, reqwest would load the certificates of this machine.
         let tls = tls::client(RootCertStore::empty())?;
         let client = Client::builder().unix_socket(socket).tls_backend_preconfigured(tls).build();
-        Ok(Self { client: client.context("set up the client")?, socket: socket.to_owned() })
+        Ok(Self { client: client.context("cannot set up the client")?, socket: socket.to_owned() })
     }
 
     /// Reads from the daemon. Fails after [`READ_TIMEOUT`], since the kernel also accepts connections for a frozen daemon.
@@ -127,7 +127,7 @@ impl Daemon {
 /// Runs a future on this thread.
 pub(super) fn block_on<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime = threads::runtime();
-    runtime.context("start the runtime")?.block_on(future)
+    runtime.context("cannot start the runtime")?.block_on(future)
 }
 
 /// Connects to the daemon and runs `conversation`. Fails if there is no daemon.

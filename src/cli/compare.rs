@@ -4,7 +4,6 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -23,7 +22,7 @@ use lvsd::support::watchdog::Watchdog;
 use tokio::time::{Instant, sleep};
 
 use super::client;
-use super::output::print_json;
+use super::output::{print_json, print_message};
 
 /// The health of a realserver, and the outcome of its last check.
 struct CheckResult {
@@ -38,7 +37,8 @@ type HealthByKey = BTreeMap<Key, CheckResult>;
 pub(super) fn compare(path: &Path, json: bool) -> anyhow::Result<ExitCode> {
     let config = super::load(&Purpose::Any, path)?;
     let health = client::block_on(check_realservers(&config))?;
-    let listing = Connection::open().and_then(|mut ipvs| ipvs.list()).context("read the IPVS table")?;
+    let listing =
+        Connection::open().and_then(|mut ipvs| ipvs.list()).context("cannot read the IPVS table")?;
     let differences = differences(&config, &health, &listing.table());
     let services = config.services.len();
     let checked = health.len();
@@ -47,14 +47,10 @@ pub(super) fn compare(path: &Path, json: bool) -> anyhow::Result<ExitCode> {
             &serde_json::json!({ "differences": differences, "services": services, "checked_realservers": checked }),
         )?;
     } else if differences.is_empty() {
-        writeln!(
-            io::stdout(),
-            "no differences: {}, {}",
-            count(services, "service"),
-            count(checked, "checked realserver")
-        )?;
+        let services = count(services, "service");
+        print_message(format_args!("no differences: {services}, {}", count(checked, "checked realserver")))?;
     } else {
-        writeln!(io::stdout(), "{}", differences.join("\n"))?;
+        print_message(differences.join("\n"))?;
     }
     Ok(if differences.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
 }
@@ -62,7 +58,7 @@ pub(super) fn compare(path: &Path, json: bool) -> anyhow::Result<ExitCode> {
 /// Runs the monitors until there is a result for each realserver, but at most as long as the slowest may take.
 async fn check_realservers(config: &Config) -> anyhow::Result<HealthByKey> {
     let checks =
-        Checks::start(&Store::default_directory(), Watchdog::default()).context("start the checks")?;
+        Checks::start(&Store::default_directory(), Watchdog::default()).context("cannot start the checks")?;
     // Nothing may change in the kernel, so monitors with `via = "vip"` go to the realservers' own addresses.
     let kernel = KernelState::default();
     let paths =

@@ -105,11 +105,12 @@ pub(super) fn connections(socket: &Path, mut options: Options) -> anyhow::Result
     );
     options.check_names(&names.destinations)?;
 
-    let listing = options.list(&names).with_context(|| format!("read {CONNECTIONS}"))?;
+    let listing = options.list(&names).with_context(|| format!("cannot read {CONNECTIONS}"))?;
     if !listing.standby_for.is_empty() {
         let services = listed(&listing.standby_for, MAX_NAMES);
         print_remark(format_args!(
-            "note: this director does not forward for {services}, and has at most copies; `lvsd status` shows who has the vip"
+            "note: this director does not forward for {services}, and has at most copies; `lvsd status` \
+             shows who has the VIP"
         ));
     }
     if !listing.complete {

@@ -141,7 +141,7 @@ struct DrillPlan<'a> {
 fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<DrillPlan<'a>> {
     let name = &options.vip;
     let cluster =
-        status.cluster.as_ref().context("this director has no [cluster], so its vips cannot move")?;
+        status.cluster.as_ref().context("this director has no [cluster], so its VIPs cannot move")?;
     let is_witness = cluster.nodes.iter().any(|node| node.name == status.node && node.is_witness());
     ensure!(!is_witness, "a witness knows no services; run the drill on a director");
 
@@ -166,7 +166,7 @@ fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<DrillPla
     })?;
     ensure!(
         vip_addresses.contains(&server.ip()),
-        "--to: {} is no address of vip {name}, which has {}",
+        "--to: {} is not an address of vip {name}, which has {}",
         server.ip(),
         vip.address_texts().join(", ")
     );
@@ -262,7 +262,7 @@ async fn move_vip(
         if to.is_none() && is_stateful {
             to = vip.owner.as_ref();
         }
-        let to = to.cloned().context("another command has released the vip")?;
+        let to = to.cloned().context("another command has unpinned the VIP")?;
         anyhow::Ok((to, status))
     };
     let (moved, losses) = drill.measure(moving).await?;

@@ -157,7 +157,7 @@ fn note(selection: &EventQuery, events: &[Event]) -> Option<String> {
         return Some(format!("`lvsd events --all` adds {hidden}"));
     }
 
-    let begin = format!("lvsd has the events since {:.0}; see the log for older ones", oldest.at);
+    let begin = format!("lvsd keeps only the events since {:.0}; see the log for older ones", oldest.at);
     let count = selection.select(events.to_vec()).len();
     if selection.limit == Some(count) {
         return None;
@@ -209,7 +209,7 @@ mod tests {
         let note_for = |options| note(&selection(options).unwrap(), &events);
         assert!(note_for("--follow").unwrap().contains("--all"));
         assert!(note_for("--object bl1").unwrap().starts_with("no event matches"));
-        assert!(note_for("--since 7d").unwrap().starts_with("lvsd has the events since"));
+        assert!(note_for("--since 7d").unwrap().starts_with("lvsd keeps only the events since"));
         assert_eq!(note_for("-n 1"), None);
     }
 

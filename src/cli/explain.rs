@@ -34,6 +34,8 @@ use super::output::{self, Format, print_json, print_listing, print_message, prin
 
 /// How long `lvsd explain` waits for the requests of failed checks.
 const CHECKS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The exit status with which clap refuses arguments.
+const USAGE_ERROR: u8 = 2;
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -90,12 +92,19 @@ pub(super) fn explain(
 ) -> anyhow::Result<ExitCode> {
     let (Ok(kind), Some(name)) = (SubjectKind::from_str(&kind, false), name.clone()) else {
         let words: Vec<String> = [Some(kind), name, realserver].into_iter().flatten().collect();
-        by_name(socket, &words, Format { json }, output::style())?;
-        return Ok(ExitCode::SUCCESS);
+        return match by_name(socket, &words, Format { json }, output::style()) {
+            Ok(_) => Ok(ExitCode::SUCCESS),
+            // Scripts expect this status for several words that begin with no kind.
+            Err(error) if words.len() > 1 => {
+                output::print_error(&error);
+                Ok(ExitCode::from(USAGE_ERROR))
+            }
+            Err(error) => Err(error),
+        };
     };
     ensure!(
         realserver.is_none() || kind == SubjectKind::Realserver,
-        "a {} has only one name; leave the last word out",
+        "a {} has only one name; omit the last word",
         kind.into_str()
     );
     let answers = converse(socket, async |daemon| fetch(daemon, kind).await)?;
@@ -262,7 +271,7 @@ pub(super) fn vips(socket: &Path, VipOptions { vip, without, json }: VipOptions)
         && without.is_some()
         && !routed.is_empty()
     {
-        bail!("vip {vip} is routed and does not move when a node fails: leave --without out");
+        bail!("vip {vip} is routed and does not move when a node fails; omit --without");
     }
 
     let subject = Subject { kind: SubjectKind::Vip, name: vip.as_deref().unwrap_or("NAME").to_owned() };

@@ -1,6 +1,6 @@
 //! `lvsd import`: converts the configurations of other programs.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -12,6 +12,8 @@ use lvsd::config::{Config, Purpose};
 use lvsd::kernel::address::Addresses;
 use lvsd::kernel::interface_names;
 use lvsd::membership::tie_break_host::gateway_of_routes;
+
+use super::output::print_remark;
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -130,7 +132,7 @@ fn own_gateway(text: &str) -> anyhow::Result<Option<IpAddr>> {
 }
 
 fn print(notes: &[Note]) {
-    let mut stderr = BufWriter::new(io::stderr().lock());
-    // Ignore write errors: standard error may be closed.
-    let _ = notes.iter().try_for_each(|note| writeln!(stderr, "{note}"));
+    for note in notes {
+        print_remark(note);
+    }
 }

@@ -19,6 +19,8 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use lvsd::config::text::shell_word;
 
+use super::output::print_progress;
+
 pub(super) use monitors::try_monitors;
 
 #[derive(Args)]
@@ -64,10 +66,10 @@ pub(super) fn migrate(socket: &Path, file: &Path, options: &Options) -> anyhow::
         together::check_order(&config, unit)?;
         checks::check(&config, file, unit)?;
         switch::replace(&config, unit)?;
-        println!(
+        print_progress(format_args!(
             "lvsd has replaced {unit}; `lvsd status` shows its state, and `lvsd migrate --back {}` undoes this",
             shell_word(unit)
-        );
+        ));
     }
     Ok(ExitCode::SUCCESS)
 }

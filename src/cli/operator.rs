@@ -25,7 +25,7 @@ use lvsd::support::format::printable;
 use serde::Serialize;
 
 use super::client::{self, converse};
-use super::output::{Format, exit_status, print_json, print_message, print_remark};
+use super::output::{Format, exit_status, print_json, print_message, print_progress, print_remark};
 use super::{countdown, drill, explain, list};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -259,10 +259,10 @@ pub(super) fn release_vips() -> anyhow::Result<ExitCode> {
     let store = Store::open(&Store::default_directory())?;
     let released = stale_vips::release_expired_vips(&store)?.removed;
     for address in &released {
-        println!("removed {address}");
+        print_progress(format_args!("removed {address}"));
     }
     if released.is_empty() {
-        println!("nothing to remove");
+        print_progress("nothing to remove");
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -62,6 +62,11 @@ pub(super) fn print_message(message: impl Display) -> io::Result<()> {
     print_text(&fitted(&format!("{message}\n"), style(), is_command))
 }
 
+/// Like [`print_message`], for a step of a command that a closed pipe or terminal must not stop halfway.
+pub(super) fn print_progress(message: impl Display) {
+    let _ = print_message(message);
+}
+
 /// Prints lines without commands, such as the differences between two files.
 pub(super) fn print_listing(text: &str) -> io::Result<()> {
     print_text(&fitted(text, style(), |_| false))

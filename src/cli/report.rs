@@ -26,6 +26,8 @@ use tokio::time::timeout;
 use super::{DEFAULT_CONFIG, client};
 use redact::Secrets;
 
+use super::output::{print_message, print_remark, print_text};
+
 /// The timeout for each command and each request to the daemon.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -116,7 +118,7 @@ pub(super) fn report(socket: &Path, node: Option<&str>, options: &Options) -> an
     let entries = collect(&lvsd_options, socket, &options.config)?;
     let node = daemon::node_name(node)?.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
     let name = format!("lvsd-report-{node}-{}", now.strftime("%Y%m%dT%H%M%SZ"));
-    let archive = pack(&name, &entries, now).context("create the archive")?;
+    let archive = pack(&name, &entries, now).context("cannot create the archive")?;
 
     let path = options.output.clone().unwrap_or_else(|| format!("{name}.tar.gz").into());
     let incomplete: Vec<&str> =
@@ -131,11 +133,12 @@ pub(super) fn report(socket: &Path, node: Option<&str>, options: &Options) -> an
     summary += "Check the archive before you publish it: it describes your network.";
 
     if path == Path::new("-") {
-        io::stdout().write_all(&archive).context("write to standard output")?;
-        eprintln!("{summary}");
+        io::stdout().write_all(&archive).context("cannot write to standard output")?;
+        print_remark(summary);
     } else {
-        write_new(&path, &archive).with_context(|| format!("write {}", path.display()))?;
-        println!("{}\n{summary}", path.display());
+        write_new(&path, &archive).with_context(|| format!("cannot write {}", path.display()))?;
+        print_text(&format!("{}\n", path.display()))?;
+        print_message(summary)?;
     }
     Ok(ExitCode::SUCCESS)
 }

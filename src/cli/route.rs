@@ -101,7 +101,8 @@ fn router_id(config: &Config, neighbors: &[Neighbor], node: Option<&str>) -> any
         }
     }
     let neighbor = neighbors.iter().find_map(|neighbor| ipv4(neighbor.address)).context(HELP)?;
-    source(neighbor).with_context(|| format!("find the address from which {neighbor} is reached; {HELP}"))
+    source(neighbor)
+        .with_context(|| format!("cannot find the address from which {neighbor} is reached; {HELP}"))
 }
 
 /// Returns the source address that the kernel selects for `destination`. Sends no packet.

@@ -41,7 +41,7 @@ pub(super) fn watch(socket: &Path) -> anyhow::Result<ExitCode> {
     let is_terminated = Arc::new(AtomicBool::default());
     let flag = Arc::clone(&is_terminated);
     thread::spawn(move || wait_for_sigterm(&flag));
-    let mut terminal = ratatui::try_init().context("set up the terminal")?;
+    let mut terminal = ratatui::try_init().context("cannot set up the terminal")?;
     let result = show(&mut terminal, &answers, &is_terminated);
     ratatui::restore();
     result?;

@@ -75,7 +75,8 @@ impl PageServer {
     async fn open(&self, page: &StatusPage) -> anyhow::Result<(TcpListener, Access)> {
         let StatusPage { listen, certificate, credentials, mut names, token_file } = page.clone();
         names.extend_from_slice(&self.own_names);
-        let listener = TcpListener::bind(listen).await.with_context(|| format!("listen at {listen}"))?;
+        let listener =
+            TcpListener::bind(listen).await.with_context(|| format!("cannot listen at {listen}"))?;
         let certificate = certificate.map(Certificate::open).transpose()?;
         Ok((listener, Access { credentials, certificate, names, token_file }))
     }

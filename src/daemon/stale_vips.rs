@@ -80,7 +80,7 @@ fn last_state(store: &Store) -> anyhow::Result<Option<State>> {
         Found::State(state) => Some(state),
         Found::Nothing => None,
         Found::Damaged(_) => {
-            tracing::warn!("the state file is damaged: an earlier run may have left addresses of vips");
+            tracing::warn!("the state file is damaged, so addresses of VIPs from an earlier run may remain");
             None
         }
     })
@@ -103,7 +103,8 @@ fn remove(
         match addresses.remove(&address.interface, address.net) {
             Ok(()) => {
                 tracing::warn!(
-                    "removed {address}: an earlier run left it, and another director may own it now"
+                    "removed {address}, because an earlier run left it and another director may own it \
+                     now"
                 );
                 removed.push(address.clone());
             }
@@ -113,7 +114,7 @@ fn remove(
         }
     }
     if let Some(error) = first_error {
-        return Err(error).context("remove the addresses that an earlier run left");
+        return Err(error).context("cannot remove the addresses that an earlier run left");
     }
 
     // If some VIPs stay, the next daemon sorts their routes out.
@@ -122,7 +123,7 @@ fn remove(
         && kept.is_empty()
         && let Err(error) = remove_routing_entries(&kernel, |entry| state.owns_route(entry))
     {
-        tracing::warn!(%error, "the routes and rules of vips stay");
+        tracing::warn!(%error, "the routes and rules of VIPs stay");
     }
 
     // A director that is also a realserver keeps its eBPF lease filters when it stops.

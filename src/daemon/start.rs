@@ -148,8 +148,8 @@ fn rejoin(last: &LastCluster, file: &Config, store: &Store, node: &str) -> anyho
     let admitted = last.stand_in(file).and_then(|stored| admit(stored, store, node));
     admitted.map(|admitted| admitted.candidate).with_context(|| {
         format!(
-            "{} has no [cluster], but the cluster {} runs with the same vips; copy that file, authkeys and the files that it names \
-             from another director. The stored version cannot be used",
+            "{} has no [cluster], but the cluster {} runs with the same VIPs; copy that file, authkeys \
+             and the files that it names from another director. The stored version cannot be used",
             file.path.display(),
             last.probe.cluster()
         )
@@ -178,6 +178,6 @@ fn give_up(last: &LastCluster, state_directory: &Path) -> anyhow::Result<()> {
 
 fn warn_of_addresses(removal: anyhow::Result<()>) {
     if let Err(error) = removal {
-        tracing::error!("this director may still have the addresses of vips: {error:#}");
+        tracing::error!("this director may still have the addresses of VIPs: {error:#}");
     }
 }

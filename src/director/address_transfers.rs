@@ -41,18 +41,19 @@ impl TransferEffects {
 
             let addresses = listed(&addresses, MAX_LISTED);
             effects.notes.push(format!(
-                "vip {name} passes {addresses} to a vip with another name, without a handover: clients can be interrupted until all \
-                 nodes have this file, and the owner can change"
+                "vip {name} passes {addresses} to a VIP with another name, without a handover; clients \
+                 can be interrupted until all nodes have this configuration, and the owner can change"
             ));
             let entries = entries_about(name, view.document.cib());
             if !entries.is_empty() {
                 let entries = listed(&entries, MAX_LISTED);
-                effects.notes.push(format!("the other vip does not inherit from vip {name}: {entries}"));
+                effects.notes.push(format!("the other VIP does not inherit from vip {name}: {entries}"));
             }
             if let Some(node) = unheard_holder(name, view) {
                 effects.conflicts.push(format!(
-                    "two directors could answer for {addresses}, because vip {name} is unmanaged on {node}, which is not heard; \
-                     start lvsd there, or if that host is off, run `lvsd vip manage --force {}` before this change",
+                    "two directors could answer for {addresses}, because vip {name} is unmanaged on \
+                     {node}, which is not heard; start lvsd there, or if that host is off, run \
+                     `lvsd vip manage --force {}` before this change",
                     operand(&name)
                 ));
             }

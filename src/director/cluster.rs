@@ -3,6 +3,7 @@
 mod announcements;
 pub(super) mod cib;
 mod commands;
+mod events;
 mod forwarding;
 mod maintenance;
 pub(super) mod overrides;
@@ -25,18 +26,18 @@ use crate::alert::{DirectorState, Directors, Reach};
 use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::history::History;
 use crate::cluster::peers::Topic;
-use crate::cluster::{ClusterEvent, ClusterReport, ClusterSettings, Command, Handle, Names, Tense, now};
+use crate::cluster::{ClusterEvent, ClusterReport, ClusterSettings, Command, Handle, Names, now};
 use crate::config::{Config, Node};
-use crate::kernel::mac_text;
 use crate::model::vip_monitors::MonitorResults;
 use crate::model::{Call, PeerReport};
 use crate::realservers::checks::Checks;
 use crate::realservers::peers::PeerHealth;
-use crate::support::events::{Events, Kind, Subkind};
+use crate::support::events::{Events, Kind};
 use crate::support::faults::{FaultKind, Faults};
 use crate::support::object::Object;
 use crate::support::watchdog::{Component, Watchdog};
 
+use events::Description;
 use overrides::{SharedCommand, SharedOverrides};
 use recovery::RecoveryTracker;
 use routes::ClusterRoutes;
@@ -190,7 +191,12 @@ impl ClusterMember {
         let object = |node: &Node| Object::Node(node.name.to_string());
         for node in before.iter().filter(|node| lacks(&self.members, node)) {
             self.restarts.remove(&node.id.slot());
-            self.events.record(Kind::NodeRemoved, object(node), "is no longer a member", CLUSTER);
+            self.events.record(
+                Kind::NodeRemoved,
+                object(node),
+                "the node is no longer a member of the cluster",
+                CLUSTER,
+            );
         }
         let link_count = before.first().map_or(0, |node| node.links.len());
         for node in &self.members {
@@ -198,7 +204,8 @@ impl ClusterMember {
         }
         for node in self.members.iter().filter(|node| lacks(before, node)) {
             self.history.on_joined(node.id.slot(), node.links.len(), Timestamp::now());
-            let text = format!("is a new {} with the id {}", node.role.name(), node.id);
+            let text =
+                format!("the node has joined the cluster as a {} with the id {}", node.role.name(), node.id);
             self.events.record(Kind::NodeAdded, object(node), text, CLUSTER);
         }
     }
@@ -217,10 +224,10 @@ impl ClusterMember {
         faults.replace(FaultKind::ClusterStorage, errors, CLUSTER);
 
         let sync = Arc::clone(&self.handle.sync.report.borrow());
-        let reason = sync.error.as_ref().map(|error| format!("are not synchronised: {error}"));
+        let reason = sync.error.as_ref().map(|error| format!("connection sync does not work: {error}"));
         faults.set(FaultKind::Sync, Object::Connections, reason, "sync");
         let streams = sync.failures().map(|(node, why)| {
-            (Object::Node(node.to_owned()), format!("this director does not get its connections: {why}"))
+            (Object::Node(node.to_owned()), format!("connection sync from {node} does not work: {why}"))
         });
         faults.replace(FaultKind::Stream, streams, "sync");
     }
@@ -249,13 +256,18 @@ impl ClusterMember {
         }
 
         for monitor in expired.difference(&self.expired_monitors) {
-            let what = "expired: no check has passed for `fall` intervals";
+            let what = "the monitor counts as failed, because no check has passed for `fall` intervals";
             self.events.record(Kind::VipMonitorFailed, monitor.clone(), what, Cause::Check);
         }
         for monitor in self.expired_monitors.difference(&expired) {
             // A monitor that has failed or was removed is in neither collection.
             if unexpired.contains(&monitor) {
-                self.events.record(Kind::VipMonitorPassed, monitor.clone(), "passes again", Cause::Check);
+                self.events.record(
+                    Kind::VipMonitorPassed,
+                    monitor.clone(),
+                    "the monitor passes again",
+                    Cause::Check,
+                );
             }
         }
         self.expired_monitors = expired;
@@ -391,100 +403,31 @@ impl ClusterMember {
         let error = self.handle.failure();
         let text = format!("the cluster thread ended: {error:#}");
         self.events.record(Kind::ClusterError, "cluster", text, CLUSTER);
-        error.context("the cluster thread ended, so this director releases all vips and exits")
+        error.context("the cluster thread ended, so this director releases all VIPs and exits")
     }
 
     fn record_event(&mut self, event: ClusterEvent) {
         let names = &self.handle.names;
-        let conflict = |vip, text| (Kind::VipConflict, Object::Vip(names.vip(vip)), text);
-        let subkind = match event {
-            ClusterEvent::Notice(Notice::VipFault(_, None)) => Some(Subkind::FaultEnded),
-            ClusterEvent::AddressRestored(_) => Some(Subkind::AddressRestored),
-            _ => None,
-        };
-
         if let ClusterEvent::Notice(Notice::Placed { vip, from: Some(from), to: Some(to), .. }) = event
             && let Some(warning) = commands::loss(&self.handle.report.borrow().view, names, vip, from, to)
         {
             self.events.record(Kind::Warned, Object::Vip(names.vip(vip)), warning, CLUSTER);
         }
 
-        let (kind, object, text) = match event {
-            ClusterEvent::Notice(notice @ Notice::VipFault(vip, fault)) => {
-                let (kind, object, text) = notice_event(names, &self.node, &notice);
-                let object = self.fault_objects.remove(&vip).unwrap_or(object);
-                if fault.is_some() {
-                    self.fault_objects.insert(vip, object.clone());
-                }
-                (kind, object, text)
-            }
-            ClusterEvent::Notice(notice) => notice_event(names, &self.node, &notice),
-            ClusterEvent::VotersChanged(voters) => {
-                (Kind::VotersChanged, "cluster".into(), format!("voters: {}", voters.join(", ")))
-            }
-            ClusterEvent::AddressRestored(address) => {
-                (Kind::DriftRepaired, address.object(), "another program removed it; restored".to_owned())
-            }
-            ClusterEvent::AddressRemoved(address) => {
-                (Kind::DriftRepaired, address.object(), "this director does not own it; removed".to_owned())
-            }
-            ClusterEvent::InterfaceError(error) => (Kind::ClusterError, "vips".into(), error),
-            ClusterEvent::AddressInUse(vip, address, mac) => conflict(
-                vip,
-                format!("{address} is in use by {}, which is not a director; not acquired", mac_text(mac)),
-            ),
-            ClusterEvent::UnheardOwner(vip, address, node) => conflict(
-                vip,
-                format!(
-                    "{address} is in use by {}, which was never heard; not acquired. Start lvsd there with the cluster's file",
-                    names.node(node)
-                ),
-            ),
-            ClusterEvent::Duplicate(node) => (
-                Kind::ClusterError,
-                Object::Node(names.node(node)),
-                "runs on two machines; switch one off".to_owned(),
-            ),
-            ClusterEvent::RealserverAnswers(vip, address, mac) => conflict(
-                vip,
-                format!("{address} is in use by the realserver at {}; acquired anyway", mac_text(mac)),
-            ),
-            ClusterEvent::StaleOwner(vip, address, mac) => conflict(
-                vip,
-                format!(
-                    "{address} is still in use by the director at {}, whose lease has expired",
-                    mac_text(mac)
-                ),
-            ),
-            ClusterEvent::AddedAddressInUse(vip, address, mac) => conflict(
-                vip,
-                format!("{address} is new and in use by {}; added as soon as it is free", mac_text(mac)),
-            ),
-            ClusterEvent::AddressConflict(conflict) if !conflict.is_reported => return,
-            ClusterEvent::AddressConflict(conflict) => {
-                (Kind::VipConflict, conflict.address.to_string().into(), conflict.describe())
-            }
-            ClusterEvent::ConnectionsLate(vip) => (
-                Kind::SyncFailed,
-                Object::Vip(names.vip(vip)),
-                "its next owner has not confirmed in time that it has the connections; some may break"
-                    .to_owned(),
-            ),
-            ClusterEvent::RealtimeDenied(denied) => (Kind::Warned, "cluster".into(), denied),
-            ClusterEvent::LeasesNotEnforced(error) => (Kind::Warned, "leases".into(), error),
-            ClusterEvent::LeaseFilterRestored => (
-                Kind::DriftRepaired,
-                "leases".into(),
-                "another program removed the filter that enforces them; restored".to_owned(),
-            ),
-            ClusterEvent::StoredFileRejected(file) => (Kind::StateError, "cib".into(), file),
-            ClusterEvent::EventsLost(count) => (
-                Kind::ClusterError,
-                "events".into(),
-                format!("{count} events were lost because there were too many"),
-            ),
+        let fault = if let ClusterEvent::Notice(Notice::VipFault(vip, fault)) = event {
+            Some((vip, fault))
+        } else {
+            None
         };
-        self.events.record_with_subkind(kind, subkind, object, text, CLUSTER);
+        let Some(description) = events::describe(names, &self.node, event) else { return };
+        let Description { kind, subkind, mut object, what } = description;
+        if let Some((vip, fault)) = fault {
+            object = self.fault_objects.remove(&vip).unwrap_or(object);
+            if fault.is_some() {
+                self.fault_objects.insert(vip, object.clone());
+            }
+        }
+        self.events.record_with_subkind(kind, subkind, object, what, CLUSTER);
     }
 }
 
@@ -504,74 +447,4 @@ fn reach(node: &NodeView, config: &Config, report: &ClusterReport) -> Reach {
         status.reachability.of(id).network.is_isolated(report.is_network_reached(id))
     });
     Reach { has_interfaces: !lacks_link && !is_cut_off, connectivity: status.connectivity }
-}
-
-/// The kind, object and text of the logged event for a notice of the failover core.
-fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, Object, String) {
-    let node = |id: NodeId| Object::Node(names.node(id));
-    let vip = |id: VipId| Object::Vip(names.vip(id));
-    match *notice {
-        Notice::NodeUp(id) => (Kind::NodeUp, node(id), "is heard".to_owned()),
-        Notice::NodeRestarted(id) => (Kind::NodeUp, node(id), "restarted".to_owned()),
-        Notice::NodeDead(id) => (Kind::NodeDead, node(id), "is silent on all links".to_owned()),
-        Notice::NodeLeft(id) => (Kind::NodeLeft, node(id), "hands over its vips and stops".to_owned()),
-        Notice::Standby(id, true) => (Kind::NodeStandby, node(id), "goes into standby".to_owned()),
-        Notice::Standby(id, false) => (Kind::NodeOnline, node(id), "leaves standby".to_owned()),
-        Notice::LinkUp(id, link) => {
-            (Kind::LinkUp, Object::Link(link.0 + 1, names.node(id)), "is heard".to_owned())
-        }
-        Notice::LinkDown(id, link) => {
-            (Kind::LinkDown, Object::Link(link.0 + 1, names.node(id)), "is silent".to_owned())
-        }
-        Notice::HeartbeatLate(id, silence) => {
-            (Kind::HeartbeatLate, node(id), format!("was silent for {} ms", silence.as_millis()))
-        }
-        Notice::Elected(id, term) => (Kind::DcElected, node(id), format!("is the leader of term {}", term.0)),
-        Notice::Quorum(true) => (Kind::QuorumGained, "cluster".into(), "a majority has a leader".to_owned()),
-        Notice::Quorum(false) => {
-            (Kind::QuorumLost, "cluster".into(), "no majority with a leader is heard".to_owned())
-        }
-        Notice::Placed { vip: id, from, to, reason } => {
-            let from = from.map_or_default(|from| format!("from {} ", names.node(from)));
-            let to = to.map_or_else(|| "to no node".to_owned(), |to| format!("to {}", names.node(to)));
-            (
-                Kind::VipMoved,
-                vip(id),
-                format!("moved {from}{to}: {}", names.reason(id, reason, Tense::Present)),
-            )
-        }
-        Notice::Acquired(id) => (Kind::VipAcquired, vip(id), format!("acquired by {me}")),
-        Notice::Released(id) => (Kind::VipReleased, vip(id), format!("released by {me}")),
-        Notice::LeaseExpired(id) => {
-            (Kind::LeaseExpired, vip(id), format!("no majority renewed the lease of {me} in time; released"))
-        }
-        Notice::Unconfirmed(id, time) => {
-            let text =
-                format!("{me} has had its lease for {} ms, but has added no address yet", time.as_millis());
-            (Kind::ClusterError, vip(id), text)
-        }
-        Notice::VipFault(id, Some(fault @ VipFault::FailedTooOften)) => {
-            (Kind::VipFault, vip(id), format!("this director owns it only if no other can: {fault}"))
-        }
-        Notice::VipFault(id, Some(fault)) => {
-            (Kind::VipFault, vip(id), format!("this director cannot own it: {fault}"))
-        }
-        Notice::VipFault(id, None) => (Kind::VipFault, vip(id), "this director can own it again".to_owned()),
-        Notice::DeadtimeMismatch(id, lease) => {
-            let text =
-                format!("has a deadtime of {} ms, which differs from this director's", lease.as_millis());
-            (Kind::Warned, node(id), text)
-        }
-        Notice::Committed(id, digest) => {
-            (Kind::CibChanged, "cib".into(), format!("changed to {id} ({digest})"))
-        }
-        Notice::DocumentRejected(id, ref error) => {
-            (Kind::CibRejected, "cib".into(), format!("cannot read {id}, which the leader proposed: {error}"))
-        }
-        Notice::DeclarationRejected(ref error) => (
-            Kind::CibRejected,
-            "cib".into(),
-            format!("cannot add the nodes and vips of the file to the document: {error}"),
-        ),
-    }
 }

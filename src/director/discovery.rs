@@ -27,7 +27,7 @@ fn check_loss(current: &[Server], found: &[Server]) -> Result<(), String> {
         let all = count(current, is_ipv4);
         if 2 * left < all {
             return Err(format!(
-                "only {left} of {all} {family} realservers are left; `lvsd reload` accepts this"
+                "only {left} of {all} {family} realservers are left; if that is right, run `lvsd reload`"
             ));
         }
     }

@@ -42,7 +42,7 @@ impl Director {
         // Read the side effects first, because the examination itself sets further sysctls for a moment.
         let side_effects = self.reconciler.side_effects();
         let prepared = if self.examination.is_some() {
-            Err(RequestError::Examination("another one is running"))
+            Err(RequestError::Examination("another examination is running"))
         } else if services.is_empty()
             && let Some(name) = service
         {
@@ -88,7 +88,7 @@ impl Director {
         let result = if is_still_valid {
             diagnosis.ok_or(RequestError::Examination("its thread has failed"))
         } else {
-            Err(RequestError::Examination("the services have changed meanwhile, or a vip has moved"))
+            Err(RequestError::Examination("the services have changed meanwhile, or a VIP has moved"))
         };
         self.update_examined().await;
         let _ = reply.send(result);

@@ -24,7 +24,7 @@ pub(super) type Reply<T = String> = oneshot::Sender<Result<T, RequestError>>;
 pub enum RequestError {
     #[error("{0}")]
     File(Report),
-    #[error("{}, or a file that it names, was not read within {limit:?}: its disk may hang", path.display())]
+    #[error("{}, or a file that it names, was not read within {limit:?}; check whether its disk hangs", path.display())]
     Unread { path: PathBuf, limit: Duration },
     /// The change of the cluster's configuration needs a restart.
     #[error(transparent)]
@@ -35,13 +35,13 @@ pub enum RequestError {
     /// The edit of the cluster's CIB failed.
     #[error(transparent)]
     Unchanged(#[from] EditError),
-    #[error("this director is standalone; the file has no [cluster]")]
+    #[error("this director is standalone, because its configuration has no [cluster]")]
     Alone,
     #[error("vip {vip} cannot move to {node}: {why}")]
     Nowhere { vip: String, node: String, why: String },
     #[error(
-        "vip {vip} is routed: several directors serve it at the same time, so it has no owner. To take a director out of \
-         service, run `lvsd node standby NODE`; `lvsd vip explain {}` shows who advertises it",
+        "vip {vip} is routed, so several directors serve it and it has no owner. To take a director out \
+         of service, run `lvsd node standby NODE`; `lvsd vip explain {}` shows who advertises it",
         operand(.vip)
     )]
     Routed { vip: String },
@@ -49,7 +49,7 @@ pub enum RequestError {
     #[error("vip {vip}: {why}")]
     Unmanageable { vip: String, why: String },
     /// The cluster has accepted the operator's command, but has not carried it out in time.
-    #[error("{object}: accepted, but not completed: {why}")]
+    #[error("the command for {object} was accepted, but is not complete: {why}")]
     Pending { object: Object, why: String },
     #[error(transparent)]
     Kernel(#[from] KernelError),
@@ -66,8 +66,7 @@ pub enum RequestError {
     NoInterface(String),
     /// The kernel already has IPVS services of the configuration, which other programs have added.
     #[error(
-        "the kernel already has {}, not created by lvsd and different from the file: {}\n\
-         run `ipvsadm -D` to delete such services, or `lvsd run --adopt` to take them over",
+        "the kernel already has {} that lvsd did not create, with other settings than the configuration: {}\nrun `ipvsadm -D` to delete such services, or `lvsd run --adopt` to take them over",
         if .0.len() == 1 { "a service" } else { "services" },
         .0.join(", ")
     )]
@@ -79,13 +78,15 @@ pub enum RequestError {
     #[error("several realservers have the address {address}; run the command for each that you mean: {}", .names.join(", "))]
     Ambiguous { address: String, names: Vec<String> },
     #[error(
-        "the file uses snat, masquerade, source_nat, ftp, marks for several ports, conntrack, notrack, keep_source or via = \"vip\", but there is no program nft on \
-         this machine: install the package nftables"
+        "the configuration uses snat, masquerade, source_nat, ftp, marks for several ports, conntrack, \
+         notrack, keep_source or via = \"vip\", but there is no program nft on this machine; install the \
+         package nftables"
     )]
     NoNft,
     #[error(
-        "the cluster's document is full: overrides may take 32 KiB of it. `lvsd cib query` lists them. End some with \
-         `lvsd realserver enable`, or leave out the service: then one override is for all services of a realserver"
+        "the cluster document has no room for further overrides (32 KiB); `lvsd cib query` lists them. \
+         End some with `lvsd realserver enable`, or omit the service, so that one override covers all \
+         services of a realserver"
     )]
     TooManyOverrides,
     #[error(transparent)]
@@ -97,7 +98,7 @@ pub enum RequestError {
     NoAgreement(String),
     #[error("this node is a witness, which knows no services and realservers; run the command on a director")]
     Witness,
-    #[error("no examination: {0}; try again")]
+    #[error("lvsd doctor cannot examine this director, because {0}; try again")]
     Examination(&'static str),
     /// Not every recipient has got the test alert.
     #[error("{0}")]

@@ -138,7 +138,7 @@ impl Director {
             }
         }
         if new.len() > MAX_EVENTS {
-            let what = format!("got the same command; {scope}");
+            let what = format!("these realservers got the same command; {scope}");
             self.events.record_command(Object::More(new.len() - MAX_EVENTS), &what, token.as_deref());
         }
         let message = lines.join("\n");
@@ -201,7 +201,7 @@ impl Director {
                 change.to_string(),
             )
         };
-        self.events.record_all(Kind::OverrideChanged, changes, describe, "not listed", cause);
+        self.events.record_all(Kind::OverrideChanged, changes, describe, cause);
         for ended in changes.iter().filter(|change| change.carried_to.is_none()).take(MAX_EVENTS) {
             let object = Object::realserver(&ended.before.service, &ended.before.realserver);
             self.status.add_finding(Code::OverrideEnded.finding(object, ended.to_string(), "lvsd events"));
@@ -232,11 +232,12 @@ impl Director {
 /// Says on which directors a committed override applies.
 fn scope(Confirmation { late, absent, other_file }: &Confirmation) -> String {
     let exceptions = [
-        ("NOT in force on", late),
-        ("not yet confirmed by", absent),
-        ("it needs the same names in the different file of", other_file),
+        ("it is NOT in force on", late),
+        ("it is not yet confirmed by", absent),
+        ("it needs the same names in the different configuration of", other_file),
     ];
-    let headline = if late.is_empty() { "on all directors" } else { "the cluster has stored it" };
+    let headline =
+        if late.is_empty() { "this applies on all directors" } else { "the cluster has stored it" };
     let mut clauses = vec![headline.to_owned()];
     for (text, nodes) in exceptions {
         if !nodes.is_empty() {

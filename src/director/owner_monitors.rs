@@ -69,9 +69,13 @@ impl OwnerMonitors {
 
     fn record(&self, monitor: &Object, change: Change) {
         let (kind, what) = match change {
-            Change::Failed => (Kind::VipMonitorFailed, "fails on this director, which owns the vip"),
-            Change::Passed => (Kind::VipMonitorPassed, "passes again"),
-            Change::Forgotten => (Kind::VipMonitorPassed, "its failure on this director no longer counts"),
+            Change::Failed => {
+                (Kind::VipMonitorFailed, "the monitor fails on this director, which owns the VIP")
+            }
+            Change::Passed => (Kind::VipMonitorPassed, "the monitor passes again"),
+            Change::Forgotten => {
+                (Kind::VipMonitorPassed, "the monitor's failure on this director no longer counts")
+            }
         };
         self.events.record(kind, monitor.clone(), what, Cause::Check);
     }

@@ -30,7 +30,11 @@ impl Director {
                 let effects = vec![format!("{}: {}", self.node, self.standby_effect(standby)?)];
                 let mut warnings = Vec::new();
                 if standby {
-                    warnings.push("this director is standalone, and cannot tell whether another advertises its routed vips".to_owned());
+                    warnings.push(
+                        "this director is standalone, and cannot tell whether another advertises its \
+                         routed VIPs"
+                            .to_owned(),
+                    );
                 }
                 return Ok(Prediction { effects, warnings, ..Prediction::default() });
             }

@@ -284,7 +284,12 @@ impl Director {
             for warning in warnings.iter() {
                 self.events.record(Kind::Warned, path.clone(), warning.to_string(), cause);
             }
-            self.events.record(Kind::Applied, path, summary, cause);
+            self.events.record(
+                Kind::Applied,
+                path,
+                format!("lvsd applied the configuration: {summary}"),
+                cause,
+            );
             self.realservers.report_service_changes(&plan.service_changes, cause);
 
             self.routed_vips = plan.routed_vips;

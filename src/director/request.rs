@@ -175,12 +175,20 @@ impl Director {
             }
             Request::UnmanageVip { vip, force, reply } => {
                 run_in_background(cluster, reply, |member| {
-                    member.maintain(&vip, "is unmanaged", move |maintenance| maintenance.unmanage(force))
+                    member.maintain(
+                        &vip,
+                        "an operator turns failover off for the VIP (`lvsd vip unmanage`)",
+                        move |maintenance| maintenance.unmanage(force),
+                    )
                 });
             }
             Request::ManageVip { vip, force, reply } => {
                 run_in_background(cluster, reply, |member| {
-                    member.maintain(&vip, "is managed again", move |maintenance| maintenance.manage(force))
+                    member.maintain(
+                        &vip,
+                        "an operator turns failover on again for the VIP (`lvsd vip manage`)",
+                        move |maintenance| maintenance.manage(force),
+                    )
                 });
             }
             Request::TestAlerts { reply } => {

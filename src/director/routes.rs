@@ -147,7 +147,9 @@ impl Director {
         for Change { vip, advertised, inputs } in changes {
             let kind = if *advertised { Kind::VipAdvertised } else { Kind::VipWithdrawn };
             let reason = reason.map_or_else(|| inputs.to_string(), str::to_owned);
-            self.events.record(kind, Object::Vip(vip.to_string()), reason, "routes");
+            let verb = if *advertised { "advertises" } else { "withdraws" };
+            let what = format!("this director {verb} the route to the VIP: {reason}");
+            self.events.record(kind, Object::Vip(vip.to_string()), what, "routes");
         }
         self.reconciler.set_routes(self.routed_vips.routes(), Cause::Check);
     }
@@ -167,7 +169,11 @@ impl Director {
         if self.config.routed_vips.is_empty() {
             return Err(RequestError::Alone);
         }
-        Ok(if standby { "withdraws all routed vips" } else { "advertises its routed vips again" })
+        Ok(if standby {
+            "this director withdraws all routed VIPs"
+        } else {
+            "this director advertises its routed VIPs again"
+        })
     }
 
     /// Whether this director is standalone, and a command for `node` means it.

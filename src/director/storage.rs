@@ -30,7 +30,9 @@ impl Storage {
         async move {
             match flushed.await {
                 Ok(()) => message,
-                Err(error) => format!("{message}; NOT saved yet, so a reboot would undo it: {error}"),
+                Err(error) => {
+                    format!("{message}. The change is NOT saved yet, so a reboot would undo it: {error}")
+                }
             }
         }
     }

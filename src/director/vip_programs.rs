@@ -270,16 +270,18 @@ impl VipState {
             self.assignment.on_requested(&self.vip, result.is_ok(), now);
             return result
                 .err()
-                .map(|failure| format!("`on_acquire` failed, and is repeated: {}", failure.why));
+                .map(|failure| format!("`on_acquire` failed, and lvsd runs it again: {}", failure.why));
         }
         let (verdict, what) = match result {
             Ok(()) => (Verdict::Here, None),
-            Err(Failure { why, is_elsewhere: true }) => {
-                (Verdict::Elsewhere, Some(format!("`verify` has found the assignment elsewhere: {why}")))
-            }
-            Err(Failure { why, is_elsewhere: false }) => {
-                (Verdict::NoAnswer, Some(format!("`verify` has no answer: {why}")))
-            }
+            Err(Failure { why, is_elsewhere: true }) => (
+                Verdict::Elsewhere,
+                Some(format!("`verify` reports that the address is not assigned to this director: {why}")),
+            ),
+            Err(Failure { why, is_elsewhere: false }) => (
+                Verdict::NoAnswer,
+                Some(format!("`verify` could not tell where the address is assigned: {why}")),
+            ),
         };
         self.assignment.on_verified(&self.vip, verdict, now);
         what

@@ -63,14 +63,15 @@ impl Admission {
         let (calls, trust) = self.cluster()?;
         let settings = calls.settings()?;
         let link = present_link(&settings.own).await?;
-        let token = Token { secret: random().context("read random numbers")?, director: trust.own_hash() };
+        let token =
+            Token { secret: random().context("cannot read random numbers")?, director: trust.own_hash() };
         lock(&self.tokens).issue(&token.secret, role, BootTime::now());
         self.started.call_once(|| {
             let tokens = Arc::clone(&self.tokens);
             let admits = move |from| lock(&tokens).is_open_for(from, BootTime::now());
             tokio::spawn(Arc::clone(self).serve(calls.strangers(Purpose::Join, admits)));
         });
-        self.record(Kind::OperatorCommand, format!("issued a token for a {}", role.name()));
+        self.record(Kind::OperatorCommand, format!("an operator made a join token for a {}", role.name()));
         Ok((token, SocketAddr::new(link, settings.port)))
     }
 
@@ -166,7 +167,10 @@ impl Admission {
                     let config = describe(self.rollout.file(), file.as_slice().into()).await?;
                     tie_break_host::check(host, &config, "the director").await?;
                 }
-                self.record(Kind::OperatorCommand, format!("{} at {from} has fetched the file", new.name));
+                self.record(
+                    Kind::OperatorCommand,
+                    format!("{} at {from} has fetched the configuration", new.name),
+                );
                 Ok((Value::Null, file))
             }
             Step::Add(applicant) => {
@@ -202,7 +206,9 @@ impl Admission {
     fn cluster(&self) -> anyhow::Result<(&Calls, Arc<Trust>)> {
         let calls = self.rollout.calls();
         let trust = calls.and_then(|calls| calls.trust().borrow().clone());
-        calls.zip(trust).context("apply is turned off; run `lvsd allow-apply` on each node")
+        calls
+            .zip(trust)
+            .context("no node can join while `lvsd apply` is turned off; run `lvsd allow-apply` on each node")
     }
 
     fn member_with(&self, key: [u8; 32]) -> Option<MemberId> {

@@ -62,7 +62,10 @@ fn check_gateway(gateway: IpAddr, vips: &[Vip], machine: &str) -> anyhow::Result
 /// Like [`gateway_of_routes`], for a join.
 pub fn find_gateway(config: &Config) -> anyhow::Result<IpAddr> {
     gateway_of_routes(config)?.with_context(|| {
-        format!("neither this machine nor a vip has a route through a gateway; add a default route, {WITHOUT_GATEWAY}")
+        format!(
+            "--tie-break needs a gateway as the witness, but neither this machine nor a VIP has a route \
+             through one; add a default route, {WITHOUT_GATEWAY}"
+        )
     })
 }
 

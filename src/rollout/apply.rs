@@ -326,6 +326,7 @@ impl<'a> Proposal<'a> {
 
 fn conflict(version: u64) -> String {
     format!(
-        "another change was first, and the version is now {version}; `lvsd history` shows its differences"
+        "another change came first, and the version is now {version}; `lvsd history` shows its \
+         differences"
     )
 }

@@ -59,7 +59,7 @@ async fn answer(context: &RolloutContext, caller: &str, request: &[u8]) -> anyho
             let attachment = if is_director { text } else { reduced(text).await? };
             success((), &attachment)
         }
-        _ if !is_director => bail!("it accepts files only from directors, and {caller} is none"),
+        _ if !is_director => bail!("it accepts files only from directors, and {caller} is not a director"),
         Message::Try { base, name } => success(try_file(context, text, base, &name).await?, &[]),
         Message::Store => {
             store(context, text).await?;

@@ -22,7 +22,8 @@ impl Rollout {
             match context.state.follower().confirmation() {
                 Confirmation::TooLate(why) => {
                     bail!(
-                        "too late: lvsd has returned to the former file, because {why}; apply the change again"
+                        "it is too late to confirm, because lvsd has returned to the former file \
+                         ({why}); apply the change again"
                     );
                 }
                 _ if context.state.version() != Some(version) => break,
@@ -40,7 +41,7 @@ impl Rollout {
                     let commit = context
                         .commit(&revision)
                         .await
-                        .context("the cluster has not taken the confirmation")?;
+                        .context("the cluster has not accepted the confirmation")?;
                     if commit == Commit::Done {
                         let what = format!("confirmation of version {version}");
                         context.record_event(Kind::OperatorCommand, what, Cause::Operator);
@@ -48,6 +49,6 @@ impl Rollout {
                 }
             }
         }
-        bail!("another change was first; see `lvsd history`")
+        bail!("another change came first; see `lvsd history`")
     }
 }

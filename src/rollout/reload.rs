@@ -27,7 +27,8 @@ impl Rollout {
 
     /// Reports that the start has refused a file without `[cluster]`, until a reload or a version replaces that file.
     pub(crate) fn report_missing_cluster(&self, checksum: Checksum) {
-        let what = "has no [cluster], and would give the vips a second owner; this director stays a member, with its stored version";
+        let what = "the file has no [cluster]; to rule out a second owner of the VIPs, this director stays a \
+                    member and uses its stored version";
         self.report_refusal(RefusedFile { checksum, what: what.to_owned(), remedy: Remedy::Restore });
     }
 
@@ -38,8 +39,8 @@ impl Rollout {
             self.begin_reload();
             return;
         }
-        let what = "the changed file was refused, since its [cluster] nodes are outdated; restore the active version, or use \
-                    `lvsd apply --keep-members FILE`";
+        let what = "lvsd refused the changed file, because its [cluster] nodes are outdated; restore the active \
+                    version, or use `lvsd apply --keep-members FILE`";
         self.report_refusal(RefusedFile { checksum, what: what.to_owned(), remedy: Remedy::Restore });
     }
 

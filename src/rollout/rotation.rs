@@ -46,7 +46,7 @@ pub(crate) async fn rotate(context: &RolloutContext) -> anyhow::Result<String> {
     context.events.record(
         Kind::OperatorCommand,
         "keys",
-        "the key of the heartbeats was replaced",
+        "an operator replaced the key that signs heartbeats",
         Cause::Operator,
     );
 

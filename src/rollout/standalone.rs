@@ -21,7 +21,8 @@ impl Rollout {
             "and cannot notice the return of that cluster, whose keys are missing"
         };
         let what = format!(
-            "has no [cluster], and too few nodes of the cluster {} answer; this director takes the vips {outlook}",
+            "the file has no [cluster], and too few nodes of the cluster {} answer; this director takes \
+             the VIPs {outlook}",
             last.probe.cluster()
         );
         self.0.record_event(Kind::Warned, what, Cause::Start);
@@ -41,7 +42,8 @@ impl Rollout {
             tokio::task::yield_now().await;
         }
         let what = format!(
-            "has no [cluster], but the cluster {} answers; this director gives up the vips, and restarts as a member",
+            "the file has no [cluster], but the cluster {} answers; this director gives up the VIPs, and \
+             restarts as a member",
             last.probe.cluster()
         );
         context.record_event(Kind::Warned, what, Cause::Start);

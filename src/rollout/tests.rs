@@ -176,7 +176,7 @@ async fn a_change_that_is_not_confirmed_in_time_is_undone() {
     context.catch_up().await.unwrap();
     until(|| daemon.rollout.context().state.version() == Some(3)).await;
     assert!(daemon.has("old"));
-    assert!(daemon.rollout.confirm().await.unwrap_err().to_string().starts_with("too late"));
+    assert!(daemon.rollout.confirm().await.unwrap_err().to_string().starts_with("it is too late"));
 }
 
 #[tokio::test]

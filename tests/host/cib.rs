@@ -63,7 +63,7 @@ fn verify_reports_errors_with_their_position() {
         ),
         (&["typo.toml"], 1, "", "typo.toml: error: line 1: "),
         (&["large.toml"], 1, "", "large.toml: error: "),
-        (&["nowhere.toml"], 1, "", "lvsd: read nowhere.toml: No such file"),
+        (&["nowhere.toml"], 1, "", "lvsd: cannot read nowhere.toml: No such file"),
         (&["good.xml", "--xml"], 0, "good.xml: version 0.1.0, 1 node, 0 vips, 0 constraints, 0 moves\n", ""),
         (&["dtd.xml", "--xml"], 1, "", "dtd.xml: error: line 1: "),
         (&["entity.xml", "--xml"], 1, "", "entity.xml: error: line 3: "),

@@ -154,10 +154,10 @@ fn unusable_files_are_refused_with_their_name() {
     write("binary", &[0x7f, b'E', b'L', b'F', 0, 1, 2, 3]);
     // (file, how the report begins)
     let table = [
-        ("absent", "absent: cannot read the file: No such file or directory"),
-        ("directory", "directory: cannot read the file: Is a directory"),
+        ("absent", "absent: lvsd cannot read the file: No such file or directory"),
+        ("directory", "directory: lvsd cannot read the file: Is a directory"),
         ("empty", "empty: nothing is configured"),
-        ("latin1", "latin1:2:12: this is not UTF-8"),
+        ("latin1", "latin1:2:12: the file is not valid UTF-8"),
         ("huge", "huge: the file is larger than 16 MiB"),
         ("binary", "binary:1:1: "),
     ];
@@ -175,8 +175,11 @@ fn the_reference_has_every_key() {
     let reference = std::fs::read_to_string(root().join("docs/reference/configuration.md")).unwrap();
     let stderr = "tests/config/bad/unknown-key-in-every-table.stderr";
     let stderr = std::fs::read_to_string(root().join(stderr)).unwrap();
-    let lists: Vec<&str> =
-        stderr.lines().filter_map(|line| line.split_once("its keys: ")).map(|(_, keys)| keys).collect();
+    let lists: Vec<&str> = stderr
+        .lines()
+        .filter_map(|line| line.split_once("the valid keys are "))
+        .map(|(_, keys)| keys)
+        .collect();
     assert_eq!(lists.len(), 21, "a table is missing: {stderr}");
     // Every second part of "`a`, `b` and `c`" is a key.
     for key in lists.iter().flat_map(|keys| keys.split('`').skip(1).step_by(2)) {

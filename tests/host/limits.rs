@@ -73,7 +73,7 @@ fn a_hundred_thousand_realservers_at_ten_addresses_are_accepted() {
 #[test]
 fn values_expressions_and_pipes_exhaust_nothing() {
     assert_refused(CHECK, &format!("a = [{}]", "1,".repeat(8_000_000)), "limit of 4000000");
-    assert_refused(CHECK, &with_pool(1, 1, "realservers = [{ file = 'pipe' }]"), "it is a pipe");
+    assert_refused(CHECK, &with_pool(1, 1, "realservers = [{ file = 'pipe' }]"), "the file is a pipe");
     let matching = |it| {
         services(1000, 1, &format!("monitor = {{ type = 'http', matches = '{it}' }}\n{}", realservers(1)))
     };
@@ -142,8 +142,10 @@ fn checks_through_the_vip_beyond_their_limit_are_a_warning() {
             |count| run(CHECK, &services(1, 1, &format!("monitor = {monitor}\n{}", realservers(count))));
         assert!(!check(limit).1.contains("limit"));
         let (status, output) = check(limit + 2);
-        let parts =
-            [format!("limit of {limit} marks"), format!("2 of them, beginning with s0/{};", address(limit))];
+        let parts = [
+            format!("limit of {limit} firewall marks"),
+            format!("2 of them, beginning with s0/{};", address(limit)),
+        ];
         assert!(status == Some(0) && parts.iter().all(|part| output.contains(part)), "{output}");
     }
 }
@@ -151,7 +153,11 @@ fn checks_through_the_vip_beyond_their_limit_are_a_warning() {
 #[test]
 fn monitors_and_calls_of_functions_cannot_multiply() {
     let monitors = format!("monitor = [{}]\n", "'tcp',".repeat(1002));
-    assert_refused(CHECK, &services(1, 1, &(monitors + &realservers(1000))), "have 1001000 monitors");
+    assert_refused(
+        CHECK,
+        &services(1, 1, &(monitors + &realservers(1000))),
+        "have 1001000 additional monitors",
+    );
     let functions = lines(30, |it| format!("f{}() {{ f{it}; f{it}; }}", it + 1));
     let script = format!(
         "ipvsadm -A -t 192.0.2.1:80\nipvsadm -a -t 192.0.2.1:80 -r 192.0.2.2\nf0() {{ :; }}\n{functions}f30"

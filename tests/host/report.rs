@@ -114,7 +114,7 @@ fn the_archive_has_the_data_of_the_daemon_but_no_secrets() {
     // (file, part of its content)
     let table = [
         ("lvsd.toml", "headers = { Authorization = \"REDACTED\" } }\n"),
-        ("check.txt", "lvsd.toml:17:11: this URL begins with neither http nor https"),
+        ("check.txt", "lvsd.toml:17:11: this URL does not begin with http:// or https://"),
         ("status.json", "\"node\": \"a\""),
         ("events.json", "\"kind\": \"refused\""),
         ("alerts.txt", "OK"),

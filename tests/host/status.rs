@@ -22,7 +22,7 @@ fn status(health: Health) -> Status {
     if health != Health::Ok {
         status.problems.push(Finding {
             code: "status_problem".into(),
-            effect: "see `lvsd status`".into(),
+            effect: "`lvsd status` says what clients notice".into(),
             severity: health,
             object: "service http".into(),
             what: "\u{1b}]0;owned\u{7}\u{9b}2J".into(),
@@ -194,7 +194,8 @@ fn a_name_selects_an_object_of_any_kind() {
 
             // The health of the object does not count for `lvsd explain`.
             let (code, stdout, stderr) = run(socket, &format!("explain {name}"));
-            assert_eq!(code, Some(expected % 2), "{name}: {stderr}");
+            let is_misused = expected == 1 && name.contains(' ');
+            assert_eq!(code, Some(if is_misused { 2 } else { expected % 2 }), "{name}: {stderr}");
             assert!(stdout.starts_with(part) || stderr.contains(part), "{stdout}{stderr}");
         }
         assert_eq!(run(socket, "explain service").0, Some(2), "a kind needs a name");

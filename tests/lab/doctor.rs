@@ -164,7 +164,7 @@ fn an_examination_is_printed_and_leaves_the_kernel_as_it_was() {
     realservers[1].node().run(["ip", "route", "delete", "default"]);
     let (status, text) = shell.run("lvsd doctor web");
     let expected =
-        ["1 finding", "nat_bypass", "realserver web/rs2", "clients: ", "# lvsd realserver setup web rs2"];
+        ["1 finding", "nat_bypass", "realserver web/rs2", "effect: ", "# lvsd realserver setup web rs2"];
     assert!(status == Some(2) && expected.iter().all(|part| text.contains(part)), "{text}");
     let (status, text) = shell.run("lvsd doctor mail");
     assert!(status == Some(1) && text.contains("the services are web"), "{text}");

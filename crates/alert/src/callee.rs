@@ -52,7 +52,8 @@ pub(super) async fn serve(
                 });
             }
             Err(refusal) => {
-                let text = format!("refused to deliver an alert for this node: {refusal}");
+                let text =
+                    format!("this director refused to deliver an alert for the node, because {refusal}");
                 events.record(Kind::AlertFailed, Object::Node(caller), text, "alert");
                 answer(reply, Err(Retry::Never));
             }
@@ -69,9 +70,12 @@ fn record(events: &Events, recipient: &Recipient, request: &Request, result: &Re
     let service = &message.service;
     let occasion = message.occasion.name();
     let text = match result {
-        Ok(()) => format!("notified {recipient} ({service} {occasion}) for {node}"),
+        Ok(()) => format!("this director notified {recipient} ({service} {occasion}) for {node}"),
         Err(failure) => {
-            format!("cannot notify {recipient} ({service} {occasion}) for {node}: {}", failure.why)
+            format!(
+                "this director cannot notify {recipient} ({service} {occasion}) for {node}: {}",
+                failure.why
+            )
         }
     };
     events.record(Kind::AlertRelayed, service, text, "alert");

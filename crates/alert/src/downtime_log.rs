@@ -23,7 +23,7 @@ impl DowntimeLog {
         let write = move |downtimes: Vec<Downtime>| {
             for downtime in downtimes {
                 if let Err(error) = downtime.append_to(&path) {
-                    let text = format!("write {}: {error}", path.display());
+                    let text = format!("lvsd cannot write the downtime log {}: {error}", path.display());
                     events.record(Kind::AlertFailed, downtime.service.as_str(), text, "check");
                 }
             }
@@ -41,7 +41,10 @@ impl DowntimeLog {
             None => false,
         };
         if !is_queued {
-            let text = format!("write {}: the disk does not answer", self.path.display());
+            let text = format!(
+                "lvsd cannot write the downtime log {}, because the disk does not answer",
+                self.path.display()
+            );
             self.events.record(Kind::AlertFailed, "downtime", text, "check");
         }
     }

@@ -186,7 +186,10 @@ impl Alerts {
             match Sender::start(&self.node, self.events.clone(), self.peers.clone()) {
                 Ok(sender) => self.sender = Some(sender),
                 Err(error) => {
-                    let text = format!("none is sent until the next reload: start their thread: {error}");
+                    let text = format!(
+                        "lvsd sends no alerts until the next reload, because their thread did not start: \
+                         {error}"
+                    );
                     self.events.record(Kind::AlertFailed, "alerts", text, "alert");
                 }
             }

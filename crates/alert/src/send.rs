@@ -178,7 +178,7 @@ impl Transport {
     fn report(&self, Envelope { recipient, message, .. }: &Envelope, error: &str) {
         let service = &message.service;
         let occasion = message.occasion.name();
-        let text = format!("cannot notify {recipient} ({service} {occasion}): {error}");
+        let text = format!("lvsd cannot notify {recipient} ({service} {occasion}): {error}");
         self.events.record(Kind::AlertFailed, service, text, "alert");
     }
 }

@@ -188,7 +188,8 @@ impl Reconciler {
             Found::Nothing => State::default(),
             Found::Damaged(aside) => {
                 let what = format!(
-                    "damaged, kept as {}; lvsd no longer owns what it created before",
+                    "the state file was damaged, and is kept as {}; lvsd no longer manages the services \
+                     and addresses that it created before",
                     aside.display()
                 );
                 events.record(Kind::StateError, "state", what, Cause::Start);

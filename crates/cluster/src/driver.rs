@@ -143,12 +143,12 @@ impl Driver {
 
         let identity = Identity { cluster: settings.cluster.clone(), node: settings.node.clone() };
         let (storage, recovered) = Storage::open(directory, &identity, &waker)
-            .context("open the files of the vote and the document")?;
+            .context("cannot open the files of the vote and the document")?;
         let Recovered { hard_state, documents, rejected } = recovered;
 
         let now = now();
         let seed = u64::from_ne_bytes(random()?);
-        let relay = Relay::start(watchdog.clone()).context("start a thread")?;
+        let relay = Relay::start(watchdog.clone()).context("cannot start a thread")?;
         let mut handovers = Handovers::new(vips, relay.clone(), waker.clone());
         let mut core = Core::new(settings.core.clone(), now, hard_state, documents, seed);
         for (vip, lease) in leases.iter() {
@@ -215,7 +215,7 @@ impl Driver {
             proposal_results: Vec::new(),
             commands,
             waker,
-            timer: Timer::new().context("create a timer")?,
+            timer: Timer::new().context("cannot create a timer")?,
             readable: None,
             may_have_claims: false,
             paused_until: now,
@@ -310,7 +310,7 @@ impl Driver {
         let timeouts =
             [self.core.poll_timeout(), self.handovers.poll_timeout(), Some(report_deadline), pause_end];
         if let Some(at) = timeouts.into_iter().flatten().min() {
-            self.timer.set(at).context("set a timer")?;
+            self.timer.set(at).context("cannot set a timer")?;
         }
 
         let mut fds: Vec<&dyn AsFd> = Vec::new();
@@ -841,7 +841,7 @@ fn voters(document: &Document) -> Vec<String> {
 }
 
 fn new_channel(settings: &ClusterSettings) -> anyhow::Result<Channel> {
-    let boot_id = boot_id().with_context(|| format!("read {BOOT_ID}"))?;
+    let boot_id = boot_id().with_context(|| format!("cannot read {BOOT_ID}"))?;
     let boot = BootId::of(&boot_id);
     let session = boot.session(u64::from_ne_bytes(random()?));
     let members: Vec<_> = settings.core.members().collect();
@@ -882,12 +882,12 @@ fn start_takeover(
             // Leases on adopted VIPs must outlast `initdead`: other nodes that start at the same time grant leases only after that.
             let end = now() + settings.core.initdead * 2;
             adopt_vips(filter, &settings.vips, end, "another program")
-                .context("take over vips of another program")?;
+                .context("cannot take over VIPs of another program")?;
         }
         // The leases of a node that has just run `lvsd cluster init` begin without an expiry.
         if settings.was_standalone {
             adopt_vips(filter, &settings.vips, BootTime::MAX, "the daemon without a cluster")
-                .context("keep the vips")?;
+                .context("cannot keep the VIPs")?;
         }
     }
 
@@ -896,9 +896,9 @@ fn start_takeover(
         .and_then(|interfaces| {
             Ok(Takeover::new(interfaces, &settings.takeover_config(foreign, BTreeSet::new()), rules)?)
         })
-        .context("remove the addresses of all vips")?;
+        .context("cannot remove the addresses of all VIPs")?;
     let leases = HeldLeases::new(lease_table, takeover.leases());
     let claim_path = takeover.claim_path();
-    let thread = TakeoverThread::start(takeover, waker, watchdog).context("start a thread")?;
+    let thread = TakeoverThread::start(takeover, waker, watchdog).context("cannot start a thread")?;
     Ok(StartedTakeover { leases, takeover: Some(thread), lease_filter_error, claim_path })
 }

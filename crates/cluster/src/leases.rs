@@ -69,11 +69,11 @@ impl HeldLeases {
 #[must_use]
 pub fn not_enforced_text(error: &str, deadtime: Duration) -> String {
     let consequence = if deadtime >= MIN_LIFETIME_DEADTIME {
-        "and only removes the addresses"
+        "so the addresses of VIPs disappear only after a delay"
     } else {
-        "so two directors can answer"
+        "so two directors can answer for a VIP"
     };
-    format!("the kernel does not enforce them, {consequence} if lvsd is killed or hangs: {error}")
+    format!("the kernel does not enforce leases, {consequence} if lvsd is killed or hangs: {error}")
 }
 
 #[cfg(test)]

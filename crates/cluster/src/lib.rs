@@ -142,7 +142,7 @@ impl Handle {
         let ended_file = sync::EndedFile::new(directory);
         let snapshot_file = sync::SnapshotFile::new(directory);
         let sync = SyncThread::start(events_log, calls, ended_file, snapshot_file, watchdog.clone())
-            .context("start the thread that synchronises connections")?;
+            .context("cannot start the thread that synchronises connections")?;
         let sync_settings = Some(settings.sync.clone());
         let received_keys = settings.received_keys.clone();
         let (driver, report) = Driver::prepare(

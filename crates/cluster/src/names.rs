@@ -60,7 +60,7 @@ impl Names {
     pub fn vip(&self, vip: VipId) -> String {
         let entry = self.vips.iter().chain(&self.routed_vips).find(|(id, _)| *id == vip);
         entry.map_or_else(
-            || format!("a vip that is not in the file ({:08x})", vip.bits()),
+            || format!("a VIP that is not in the configuration ({:08x})", vip.bits()),
             |(_, name)| name.clone(),
         )
     }
@@ -77,18 +77,18 @@ impl Names {
                 format!("the monitor {} failed on {}", names.join(" or "), self.node(node))
             }
             PlacementReason::NoCandidate if !required.is_empty() => {
-                format!("no director can own it; it requires the monitor {}", required.join(" and "))
+                format!("no director can own it (it requires the monitor {})", required.join(" and "))
             }
             PlacementReason::Unowned => "it had no owner".to_owned(),
             PlacementReason::Dead(node) => format!("{} {has} no connection to the leader", self.node(node)),
             PlacementReason::Left(node) => format!("{} was stopped", self.node(node)),
             PlacementReason::Standby(node) => format!("{} was put into standby", self.node(node)),
             PlacementReason::Fault(node, fault) if tense == Tense::Past => {
-                format!("{} could not own it: {}", self.node(node), past_fault(fault))
+                format!("{} could not own it ({})", self.node(node), past_fault(fault))
             }
-            PlacementReason::Fault(node, fault) => format!("{} cannot own it: {fault}", self.node(node)),
-            PlacementReason::Connectivity(node) => format!("{} {has} less connectivity", self.node(node)),
-            PlacementReason::Preferred => "preferred director".to_owned(),
+            PlacementReason::Fault(node, fault) => format!("{} cannot own it ({fault})", self.node(node)),
+            PlacementReason::Connectivity(node) => format!("{} {has} worse connectivity", self.node(node)),
+            PlacementReason::Preferred => "its owner is the preferred director".to_owned(),
             PlacementReason::Moved => "an operator moved it".to_owned(),
             PlacementReason::NoCandidate => "no director can own it".to_owned(),
         }
@@ -108,10 +108,10 @@ fn past_fault(fault: VipFault) -> String {
     let text = match fault {
         VipFault::LinkDown => "its interface had no carrier",
         VipFault::NoInterface => "its interface was missing",
-        VipFault::AddressInUse => "another host used an address of the vip",
-        VipFault::NotConfigured => "its file did not declare the vip",
-        VipFault::Monitor => "a monitor of the vip did not pass",
-        VipFault::Follower => "a vip of the same group had a fault",
+        VipFault::AddressInUse => "another host used an address of the VIP",
+        VipFault::NotConfigured => "its configuration did not have the VIP",
+        VipFault::Monitor => "a monitor of the VIP did not pass",
+        VipFault::Follower => "a VIP of the same group had a fault",
         VipFault::FailedTooOften | VipFault::Other => return fault.to_string(),
     };
     text.to_owned()

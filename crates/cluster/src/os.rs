@@ -100,11 +100,15 @@ pub(super) fn use_realtime() -> Vec<String> {
     // The thread that reads the program would inherit the priority.
     let locked = lock_memory();
     if let Err(error) = raise_priority() {
-        denied.push(format!("no real-time priority for heartbeats (CAP_SYS_NICE): {error}"));
+        denied.push(format!(
+            "lvsd has no real-time priority for heartbeats, so they can be late; give it CAP_SYS_NICE \
+             ({error})"
+        ));
     }
     if let Err(error) = locked {
         denied.push(format!(
-            "memory can be swapped out (CAP_IPC_LOCK), so a takeover may wait for the disk: {error}"
+            "lvsd's memory can be swapped out, so a takeover may wait for the disk; give it CAP_IPC_LOCK \
+             ({error})"
         ));
     }
     denied

@@ -122,12 +122,12 @@ pub(super) enum PeerError {
     Io(#[from] io::Error),
     #[error("{0}")]
     Stream(#[from] failover::stream::StreamError),
-    #[error("a key or an address was removed")]
+    #[error("a key or a link address was removed")]
     Revoked,
-    #[error("it sent a malformed message")]
+    #[error("the node sent a malformed message")]
     Malformed,
-    #[error("the kernel's daemon cannot receive connections: {0}")]
+    #[error("the kernel's sync daemon cannot receive connections ({0})")]
     Backup(io::Error),
-    #[error("it was silent for {} s", .0.as_secs())]
+    #[error("the node was silent for {} s", .0.as_secs())]
     Silent(Duration),
 }

@@ -59,7 +59,9 @@ pub struct ClusterSettings {
 pub enum SettingsError {
     /// The configuration does not list this node.
     #[error(
-        "this node is {node:?}, but [cluster] nodes has only {}; if this machine was renamed, restore its host name or use --node. A new node needs `lvsd cluster join`, or an entry in the file if the nodes have no `id`",
+        "this node is {node:?}, but [cluster] nodes has only {}. If this machine was renamed, restore \
+         its host name or use --node. A new node needs `lvsd cluster join`, or an entry in `nodes` if \
+         the nodes have no `id`",
         .present.join(", ")
     )]
     NotAMember {
@@ -69,12 +71,12 @@ pub enum SettingsError {
         present: Vec<String>,
     },
     /// The cluster's authentication keys cannot be read.
-    #[error("keys {path}: {cause}")]
+    #[error("lvsd cannot use the keys in {path}: {cause}")]
     Keys { path: String, cause: keys::ReadError },
     /// A reload changes a setting that must be the same on all running directors.
     #[error(
-        "[cluster] {} cannot change while lvsd runs: restart the directors one at a time \
-         (run `lvsd node standby` first to avoid an interruption)",
+        "[cluster] {} cannot change while lvsd runs; restart the directors one at a time, each after \
+         `lvsd node standby`",
         .0.join(", ")
     )]
     Fixed(Vec<&'static str>),
@@ -84,14 +86,15 @@ pub enum SettingsError {
     )]
     MissingCluster(String),
     #[error(
-        "[cluster] cannot be added while lvsd runs: restart lvsd with this file, or leave [cluster] out and run `lvsd cluster init`, \
-         which interrupts nothing"
+        "[cluster] cannot be added while lvsd runs; restart lvsd with this file, or remove [cluster] and \
+         run `lvsd cluster init`, which interrupts nothing"
     )]
     AddedCluster,
     /// An operator's file has other nodes than the active configuration.
     #[error(
-        "[cluster] nodes cannot change while lvsd runs, except with commands such as `lvsd cluster join` and `lvsd cluster add-link`: \
-         keep the nodes of the active configuration, or restart lvsd if the other nodes already use this file"
+        "[cluster] nodes cannot change while lvsd runs, except with commands such as `lvsd cluster join` \
+         and `lvsd cluster add-link`; keep the nodes of the active configuration, or restart lvsd if the \
+         other nodes already use this file"
     )]
     Nodes,
 }

@@ -267,7 +267,7 @@ fn read_document(
 }
 
 fn parse_document(content: &[u8], identity: &Identity) -> Result<Document, String> {
-    let damaged = || "it is damaged: its SHA-256 does not match".to_owned();
+    let damaged = || "it is damaged (its SHA-256 does not match)".to_owned();
     let text = std::str::from_utf8(content).map_err(|_| damaged())?;
     let (digest, rest) = header(text, "sha256").ok_or_else(damaged)?;
     if digest != sha256(rest) {
@@ -301,11 +301,13 @@ fn write_document(path: &Path, identity: &Identity, document: &Document) -> io::
 fn set_aside(path: &Path, reason: &str, rejected: &mut Vec<String>) -> io::Result<()> {
     let aside = with_suffix(path, ".refused");
     let outcome = match fs::rename(path, &aside) {
-        Ok(()) => format!("moved to {}", aside.display()),
-        Err(error) if is_disk_failure(&error) => format!("ignored, and not moved: {error}"),
+        Ok(()) => format!("lvsd moved it to {}", aside.display()),
+        Err(error) if is_disk_failure(&error) => {
+            format!("lvsd ignores it, and could not move it away ({error})")
+        }
         Err(error) => return Err(error),
     };
-    rejected.push(format!("{}: {reason}; {outcome}", path.display()));
+    rejected.push(format!("{} is unusable, because {reason}; {outcome}", path.display()));
     Ok(())
 }
 

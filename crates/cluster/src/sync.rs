@@ -704,7 +704,7 @@ impl Worker {
         self.feed = None;
         self.snapshot_file.remove();
         let removed = tokio::task::spawn_blocking(daemons::remove).await?;
-        removed.context("stop the kernel's synchronisation daemons")?;
+        removed.context("cannot stop the kernel's synchronisation daemons")?;
         self.reporter.removed_daemons();
         Ok(())
     }

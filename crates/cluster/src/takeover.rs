@@ -480,7 +480,9 @@ impl<I: Interfaces> Takeover<I> {
             }
             RulesOutcome::Failed(error) => {
                 if !self.retries.contains(vip) {
-                    self.events.push(ClusterEvent::InterfaceError(format!("rules: {error}")));
+                    self.events.push(ClusterEvent::InterfaceError(format!(
+                        "lvsd cannot set the NAT rules: {error}"
+                    )));
                 }
                 self.addresses.report_failure(vip);
                 self.retries.schedule(vip, now);

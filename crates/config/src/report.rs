@@ -292,7 +292,7 @@ impl Rendered<'_> {
             writeln!(f, "    {}{caret}{}{end}", excerpt.indent, excerpt.carets)?;
         }
         if let Place::Span(_, Some(earlier)) = problem.place {
-            writeln!(f, "    the other one: {}", self.report.place(source, Some(earlier)))?;
+            writeln!(f, "    the other one is at {}", self.report.place(source, Some(earlier)))?;
         }
         // Borrowed help texts are constants and safe to log. Formatted help texts can contain a value from the file.
         if self.has_excerpts || matches!(problem.help, Cow::Borrowed(_)) {

@@ -76,8 +76,8 @@ impl Config {
             .map(|(endpoint, _)| endpoint.address())
             .find_map(|address| Some((address, self.director_at(address)?)))?;
         let what = format!(
-            "{server} is the director {}, which lvsd prepares as a realserver only for forward = \"dr\"; without that, \
-             its clients may hang while another director owns the vip",
+            "{server} is the director {}, which lvsd prepares as a realserver only for forward = \"dr\"; \
+             otherwise its clients may hang while another director owns the VIP",
             node.name
         );
         Some(service.warning(what, ""))

@@ -82,7 +82,7 @@ impl DoctorRun {
 
         let ports = listed(&open_ports, MAX_LISTED);
         Some(format!(
-            "this director's own ports also answer at the vips, unless a firewall closes them: {ports}"
+            "this director's own ports also answer at the VIPs, unless a firewall closes them: {ports}"
         ))
     }
 }
@@ -114,7 +114,8 @@ pub fn rule_effects(config: &Config, is_tracked: bool) -> Vec<String> {
     if config.bypasses_conntrack() && !direct_services.is_empty() {
         let services = listed(&direct_services, MAX_LISTED);
         notes.push(format!(
-            "the clients of {services} bypass conntrack: rules with `ct state new`, connection limits and DNAT do not apply to them"
+            "the clients of {services} bypass conntrack, so rules with `ct state new`, connection limits \
+             and DNAT do not apply to them"
         ));
     }
     notes.extend(foreign_source_nat(config, is_tracked));

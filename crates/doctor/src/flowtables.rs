@@ -39,7 +39,8 @@ impl DoctorRun {
                 let may_spare_clients = may_exempt || chain.hook.is_none() || is_restricted;
                 if may_spare_clients {
                     diagnosis.notes.push(format!(
-                        "`{rule}` ({id}) must not match the clients of {names}: a flowtable bypasses IPVS"
+                        "`{rule}` ({id}) may match the clients of {names}; exclude them, because a \
+                         flowtable bypasses IPVS"
                     ));
                 } else {
                     let what = format!(

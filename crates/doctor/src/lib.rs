@@ -117,9 +117,11 @@ impl DoctorRun {
         let has_overflowed = self.has_overflowed();
         if has_overflowed {
             diagnosis.findings.clear();
-            diagnosis
-                .skipped
-                .push("the way of clients: a full table of this director drops the probes".to_owned());
+            diagnosis.skipped.push(
+                "the path of clients was not tested, because a full kernel table of this director \
+                 drops the probes"
+                    .to_owned(),
+            );
         }
 
         self.examine_addresses(&mut diagnosis);

@@ -55,9 +55,10 @@ impl DoctorRun {
                 continue;
             }
             if !status.mine {
-                diagnosis
-                    .skipped
-                    .push(format!("the programs at vip {}: only its owner can test them", vip.name));
+                diagnosis.skipped.push(format!(
+                    "the programs at vip {} were not tested, because only its owner can test them",
+                    vip.name
+                ));
                 continue;
             }
             let passing = vip.monitors.iter().zip(&status.monitors);
@@ -130,15 +131,17 @@ impl DoctorRun {
         match answer.ok()? {
             Answer::From(other) if !is_usual_source(server.ip()) => {
                 let what = format!(
-                    "the UDP server at {server} answers from {other}; let it listen at the vip, or turn on its option for several addresses, \
-                     such as multihome in OpenVPN or interface-automatic in Unbound"
+                    "the UDP server at {server} answers from {other}; let it listen at the VIP, or turn \
+                     on its option for several addresses, such as multihome in OpenVPN or \
+                     interface-automatic in Unbound"
                 );
                 Some((Code::UdpAnswersFromOtherAddress.finding(object, what, sockets), true))
             }
             Answer::Refused => {
                 let monitor = port.monitor.as_ref()?;
                 let what = format!(
-                    "the monitor {monitor} passes, but {server} refuses; let the program listen at all addresses"
+                    "the monitor {monitor} passes, but {server} refuses connections; let the program \
+                     listen at all addresses"
                 );
                 Some((Code::ProgramMissesVip.finding(object, what, sockets), port.is_public))
             }

@@ -66,14 +66,15 @@ fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
 }
 
 fn balancer(name: &str) -> Finding {
-    let what = "it runs beside lvsd, and may manage the same services and addresses";
+    let what = "the program runs beside lvsd, and may manage the same services and addresses";
     Code::OtherBalancer.finding(format!("program {name}"), what, format!("systemctl disable --now {name}"))
 }
 
 fn kube_proxy() -> Option<Finding> {
     // kube-proxy creates `kube-ipvs0` only in IPVS mode.
     interface_index("kube-ipvs0").ok()?;
-    let what = "in its mode ipvs, it deletes the services of others; change the mode, or add the vips to excludeCIDRs";
+    let what = "in its mode ipvs, kube-proxy deletes the IPVS services of other programs; change the mode, or \
+                add the VIPs to excludeCIDRs";
     Some(Code::OtherBalancer.finding(
         "program kube-proxy",
         what,
@@ -93,7 +94,8 @@ fn network_manager(interface: &str, events: &[Event]) -> Option<Finding> {
     let removal =
         events.iter().rfind(|event| event.subkind == Some(Subkind::AddressRestored) && is_here(event))?;
     let what = format!(
-        "NetworkManager manages it, and lvsd had to restore {} at {}; the command also ends DHCP there",
+        "NetworkManager manages the interface, and lvsd had to restore {} at {}; note that the command \
+         also ends DHCP on the interface",
         removal.object, removal.at
     );
     let command = format!("nmcli device set {} managed no", shell_word(interface));
@@ -204,7 +206,7 @@ fn docker(status: &Status) -> Option<Finding> {
         return None;
     }
 
-    let what = "it has set the policy of FORWARD to DROP";
+    let what = "Docker has set the policy of the FORWARD chain to DROP";
     let command = format!("iptables -I DOCKER-USER -s {} -j ACCEPT", Vec::from_iter(addresses).join(","));
     Some(Code::DockerDropsForwarding.finding("program dockerd", what, command))
 }

@@ -37,16 +37,20 @@ impl DoctorRun {
         for (interface, addresses) in interfaces {
             match self.conflicts(interface, &addresses) {
                 Ok(findings) => diagnosis.findings.extend(findings),
-                Err(error) => {
-                    diagnosis.skipped.push(format!("other hosts on {interface}: {}", error_text(&error)))
-                }
+                Err(error) => diagnosis.skipped.push(format!(
+                    "lvsd could not look for other hosts on {interface}: {}",
+                    error_text(&error)
+                )),
             }
         }
 
         let elsewhere = self.status.vips.iter().filter(|vip| !vip.mine);
-        diagnosis.skipped.extend(
-            elsewhere.map(|vip| format!("other hosts with vip {}: only its owner can tell", vip.name)),
-        );
+        diagnosis.skipped.extend(elsewhere.map(|vip| {
+            format!(
+                "lvsd did not look for other hosts with vip {}, because only its owner can tell",
+                vip.name
+            )
+        }));
     }
 
     fn conflicts(
@@ -80,14 +84,17 @@ impl DoctorRun {
                 && let Some((service, realserver)) = claimant
             {
                 let object = Object::realserver(&service.name, &realserver.name);
-                let what = format!("it answers ARP for {vip}, which it may have only on lo or a tunnel");
+                let what = format!(
+                    "the realserver answers ARP for {vip}; it may have that address only on lo or on a \
+                     tunnel"
+                );
                 return Code::RealserverAnswersArp.finding(
                     object,
                     what,
                     self.setup(service, realserver, None),
                 );
             }
-            let what = format!("{} uses {vip}, too; remove the address there", mac_text(mac));
+            let what = format!("{} uses {vip} too; remove the address from that host", mac_text(mac));
             let command =
                 format!("ip neighbour show dev {} | grep {}", shell_word(interface.as_str()), mac_text(mac));
             Code::AddressConflict.finding(Object::Interface(interface.to_string()), what, command)
@@ -140,7 +147,8 @@ impl DoctorRun {
 
         let finding = |(service, client): (&Name, _)| {
             let what = format!(
-                "realservers answer {client} directly, as it is in their network; write source_nat = true"
+                "realservers answer {client} directly, because it is in their network; write source_nat \
+                 = true"
             );
             Code::ClientsInRealserverNetwork.finding(
                 Object::Service(service.to_string()),

@@ -71,7 +71,8 @@ impl Path<'_> {
 
         let max_mss = tunnel_mtu.saturating_sub(ip_and_tcp_headers);
         let what = format!(
-            "it asks clients for larger TCP segments than the {max_mss} bytes that fit into its tunnel"
+            "the realserver asks clients for larger TCP segments than the {max_mss} bytes that fit into \
+             its tunnel"
         );
         let family = if self.vip.is_ipv4() { "ip" } else { "ip6" };
         let rules = format!(
@@ -122,7 +123,10 @@ impl DoctorRun {
             }
             if let Some(realserver) = first_skipped {
                 let why = self.why_skipped(service, realserver);
-                diagnosis.skipped.push(format!("paths of service {}: {why}", service.name));
+                diagnosis.skipped.push(format!(
+                    "the realservers of service {} were not tested through the VIP, because {why}",
+                    service.name
+                ));
             }
         }
 
@@ -154,7 +158,7 @@ impl DoctorRun {
             let may_be_dropped_here =
                 *verdict == Verdict::Silent && dropping_interfaces.contains_key(path.interface);
             if *verdict == Verdict::Unknown || may_be_dropped_here {
-                let why = format!("{}: no answer that tells whether clients reach it", path.object());
+                let why = format!("{} gave no answer that tells whether clients reach it", path.object());
                 diagnosis.skipped.push(why);
                 continue;
             }
@@ -220,7 +224,7 @@ impl DoctorRun {
     fn why_skipped(&self, service: &VirtualService, realserver: &Realserver) -> &'static str {
         let monitors = monitors(service, realserver);
         if monitors.iter().any(|monitor| monitor.origin.via == Some(Via::Realserver)) {
-            return "a monitor has via = \"realserver\"";
+            return "a monitor has via = \"realserver\", which turns tests through the VIP off";
         }
         match service.first_ids.first() {
             Some(ServiceId::Address { endpoint, .. }) if endpoint.port() != 0 => {
@@ -230,11 +234,13 @@ impl DoctorRun {
                 } else if !self.hops.contains_key(&address) {
                     "this director has no route to a realserver"
                 } else if self.kernel.owns(&self.config, endpoint.address()) {
-                    "this director has no address of its own on the way to a realserver, or no free mark"
+                    "this director has no address of its own on the route to a realserver, or no free \
+                     firewall mark"
                 } else if realserver.destination.forward == Forward::Masquerade {
-                    "only the director that has its address can test NAT"
+                    "only the director that has the service's address can test NAT"
                 } else {
-                    "a director is a realserver, or this one has no source or mark for the test; ask the owner of the vip"
+                    "a director is a realserver, or this one has no source address or firewall mark for \
+                     the test; ask the owner of the VIP"
                 }
             }
             _ => "its address or port is unknown; add a monitor with via = \"vip\"",
@@ -293,17 +299,17 @@ impl DoctorRun {
             (Verdict::Dropped | Verdict::Unknown, _) => return None,
             (Verdict::LosesLargePackets(hole), _) => (
                 Code::TunnelMtu,
-                "the network loses large packets to it silently".to_owned(),
+                "the network silently drops large packets to the realserver".to_owned(),
                 self.limit_packets(hole),
             ),
             (Verdict::Down, _) => (
                 Code::RealserverDown,
-                format!("it answers neither via {vip} nor at its own address"),
+                format!("the realserver answers neither via {vip} nor at its own address"),
                 format!("ssh root@{address} ss -ltunp"),
             ),
             (Verdict::Refused, _) => (
                 Code::RealserverRefusesVip,
-                format!("its server listens at its own address, but not at {vip}"),
+                format!("the server listens at the realserver's own address, but not at {vip}"),
                 format!("ssh root@{address} ss -ltunp"),
             ),
             (Verdict::Silent, Forward::Route) if is_behind_router => (
@@ -315,7 +321,7 @@ impl DoctorRun {
                 Some(separate) => (
                     Code::NatBypass,
                     format!(
-                        "its gateway, vip {}, is not on this director; {}",
+                        "the realserver's gateway, vip {}, is not on this director; {}",
                         separate.gateway.name,
                         separate.remedy()
                     ),
@@ -323,13 +329,17 @@ impl DoctorRun {
                 ),
                 None => (
                     Code::NatBypass,
-                    format!("its answers to remote clients of {vip} do not return through this director"),
+                    format!(
+                        "the realserver's answers to remote clients of {vip} do not return through this \
+                         director"
+                    ),
                     self.setup(service, realserver, self.gateway(address)),
                 ),
             },
             (Verdict::Silent, _) => {
                 let what = format!(
-                    "it does not answer via {vip}: it lacks this address or its tunnel, or filters the packets"
+                    "the realserver does not answer via {vip}, because it lacks this address or its \
+                     tunnel, or filters the packets"
                 );
                 let vip_option =
                     if service.has_address(vip.ip()) { None } else { Some(format!("--vip {}", vip.ip())) };

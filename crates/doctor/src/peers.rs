@@ -21,7 +21,8 @@ impl DoctorRun {
             // Suggest only a diff: the operator has to decide which node's configuration file is right.
             let command = format!("{} {} | diff {file} -", ssh(node), shell_word(&format!("cat {file}")));
             let what =
-                "its file differs from this director's; copy the right one to all nodes, and reload it";
+                "its configuration file differs from this director's; copy the right file to all nodes, \
+                 and reload it";
             Code::PeerFile.finding(Object::Node(node.name.clone()), what, command)
         })
     }
@@ -43,7 +44,8 @@ impl DoctorRun {
         black_holes.sort_by(|(a, ..), (b, ..)| a.cmp(b));
         let finding = |(object, address, hole)| {
             let what = format!(
-                "{address} gets no packets of {LARGEST_HEARTBEAT} bytes; correct the network, or limit them on all nodes"
+                "packets of {LARGEST_HEARTBEAT} bytes do not reach {address}; correct the MTU of the \
+                 network, or limit it on all nodes"
             );
             Code::HeartbeatMtu.finding(object, what, self.limit_packets(hole))
         };

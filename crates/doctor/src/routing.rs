@@ -44,12 +44,14 @@ impl DoctorRun {
         })?;
 
         let what = format!(
-            "the answers of {server} have no route to remote clients: the kernel routes them before they get the source {vip}"
+            "the answers of {server} have no route to remote clients, because the kernel routes them \
+             before they get the source {vip}"
         );
         let object = Object::Service(service.name.to_string());
         if self.config.cluster.is_some() {
             let what = format!(
-                "{what}; add an entry with from = \"{server}\" to `rules` of the vip, or a default route to its `routes`"
+                "{what}; add an entry with from = \"{server}\" to `rules` of the VIP, or a default route \
+                 to its `routes`"
             );
             return Some(Code::NatAnswersUnrouted.finding(object, what, edit(&self.config)));
         }
@@ -128,7 +130,8 @@ impl DoctorRun {
                 return None;
             }
             let what = format!(
-                "it is in the VRF {vrf}, whose routes IPVS does not use; keep the services in the default VRF, or use a network namespace"
+                "the interface is in the VRF {vrf}, whose routes IPVS does not use; keep the services in \
+                 the default VRF, or use a network namespace"
             );
             let command = format!("ip link set dev {} nomaster", shell_word(interface.as_str()));
             Some(Code::InterfaceInVrf.finding(Object::Interface(interface.to_string()), what, command))

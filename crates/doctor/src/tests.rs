@@ -16,8 +16,16 @@ fn a_peer_with_another_version_or_clock_is_found() {
     let table = [
         (None, None, &[][..]),
         (Some("0.1.0"), Some(-1.2), &[]),
-        (Some("0.3.0"), Some(0.0), &["it runs 0.3.0, and this director 0.1.0; finish the upgrade"]),
-        (Some(""), None, &["it runs an earlier release, and this director 0.1.0; finish the upgrade"]),
+        (
+            Some("0.3.0"),
+            Some(0.0),
+            &["the node runs 0.3.0, and this director runs 0.1.0; finish the upgrade"],
+        ),
+        (
+            Some(""),
+            None,
+            &["the node runs an earlier release, and this director runs 0.1.0; finish the upgrade"],
+        ),
         (Some("0.1.0"), Some(-3600.0), &["its clock is 3600 s behind this director's"]),
     ];
     for (version, offset, expected) in table {

@@ -99,7 +99,10 @@ impl DoctorRun {
 
         for (why, services) in skipped.by_reason {
             let services = listed(&Vec::from_iter(services), usize::MAX);
-            diagnosis.skipped.push(format!("the way through this director for service {services}: {why}"));
+            diagnosis.skipped.push(format!(
+                "the path through this director for service {services} was not tested, or only in part: \
+                 {why}"
+            ));
         }
     }
 
@@ -270,14 +273,14 @@ fn why_incomplete(target: &Target<'_>) -> Option<&'static str> {
         return None;
     }
     if target.protocol == Protocol::Udp {
-        Some("UDP is traced only up to IPVS")
+        Some("lvsd traces UDP only up to IPVS")
     } else if target.serving == 0 {
-        Some("traced only up to IPVS, since no realserver serves")
+        Some("lvsd traced it only up to IPVS, because no realserver serves")
     } else if target.has_own_server && target.serving == 1 {
         // The only realserver is this director, so no packet is forwarded.
         None
     } else {
-        Some("traced only up to IPVS, since this director has no address for the answers")
+        Some("lvsd traced it only up to IPVS, because this director has no address for the answers")
     }
 }
 

@@ -29,7 +29,7 @@ impl KernelError {
 
     /// Returns a conversion for `map_err` that names the failed action before the error.
     pub(crate) fn during<E: Error + 'static>(action: &str) -> impl Fn(E) -> Self + Copy {
-        move |error| Self { text: format!("{action}: {}", error_text(&error)), ..Self::new(error) }
+        move |error| Self { text: format!("cannot {action}: {}", error_text(&error)), ..Self::new(error) }
     }
 }
 
@@ -43,7 +43,7 @@ mod tests {
     fn the_errno_is_kept() {
         let socket = ipvs::Error::Socket { attempt: "send", source: io::Error::from_raw_os_error(EPERM) };
         let error = KernelError::during("list")(socket);
-        assert_eq!(error.to_string(), "list: cannot send: Operation not permitted (os error 1)");
+        assert_eq!(error.to_string(), "cannot list: cannot send: Operation not permitted (os error 1)");
         assert_eq!(error.errno, Some(EPERM));
         assert_eq!(KernelError::new(ipvs::Refusal::NoService).errno, Some(ESRCH));
         assert_eq!(KernelError::new(ipvs::Error::Overrun).errno, None);

@@ -69,7 +69,7 @@ type Programs = [(Hook, Program); 2];
 
 /// A failed operation on the lease filter.
 #[derive(Debug, thiserror::Error)]
-#[error("{operation}")]
+#[error("cannot {operation}")]
 pub struct Error {
     operation: &'static str,
     #[source]

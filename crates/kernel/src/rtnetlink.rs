@@ -110,15 +110,17 @@ impl fmt::Display for Operation {
 /// A failed rtnetlink operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{operation}")]
+    #[error("cannot {operation}")]
     Failed { operation: Operation, source: io::Error },
-    #[error("{operation}: this needs CAP_NET_ADMIN")]
+    #[error("cannot {operation}: this needs CAP_NET_ADMIN")]
     NotPermitted { operation: Operation, source: io::Error },
-    #[error("{operation}: there is no such interface; `ip link` lists the existing ones")]
+    #[error("cannot {operation}: there is no such interface; `ip link` lists the existing ones")]
     NoInterface { operation: Operation },
-    #[error("{operation}: IPv6 is disabled there; `net/ipv6/conf/{interface}/disable_ipv6` should be 0")]
+    #[error(
+        "cannot {operation}: IPv6 is disabled there; `net/ipv6/conf/{interface}/disable_ipv6` should be 0"
+    )]
     Ipv6Disabled { operation: Operation, interface: Interface, source: io::Error },
-    #[error("{operation}: the lease has expired")]
+    #[error("cannot {operation}: the lease has expired")]
     LeaseExpired { operation: Operation },
 }
 

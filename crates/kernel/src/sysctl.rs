@@ -263,7 +263,8 @@ pub enum Error {
     #[error("{0} does not exist: {remedy}", remedy = remedy(.0))]
     Absent(Sysctl),
     #[error(
-        "write {0}: this needs CAP_NET_ADMIN and a writable /proc/sys/net (systemd: ReadWritePaths=/proc/sys/net)"
+        "cannot write {0}: this needs CAP_NET_ADMIN and a writable /proc/sys/net (systemd: \
+         ReadWritePaths=/proc/sys/net)"
     )]
     NotPermitted(Sysctl, #[source] io::Error),
     #[error("write {0}")]

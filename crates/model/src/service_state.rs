@@ -91,9 +91,7 @@ impl fmt::Display for ServiceReason {
                 }
                 Ok(())
             }
-            Self::Retiring => {
-                f.write_str("no realserver of the file serves; deleted realservers still serve")
-            }
+            Self::Retiring => f.write_str("no configured realserver serves; deleted realservers still serve"),
             Self::Held { held, serving, min_serving } => {
                 write!(
                     f,
@@ -104,7 +102,7 @@ impl fmt::Display for ServiceReason {
             Self::NoPathWorks { held, serving } => {
                 write!(
                     f,
-                    "{held} of {serving} serving realservers {} because none passes through the vip",
+                    "{held} of {serving} serving realservers {} because none passes through the VIP",
                     are_kept(held)
                 )
             }

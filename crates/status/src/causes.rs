@@ -215,7 +215,9 @@ fn change_before(cause: &Cause<'_>, changes: &[&Event]) -> Option<String> {
     let lead = age(cause.since, event.at);
     Some(match event.kind {
         Kind::Applied => format!("The configuration was reloaded {lead} before the fault."),
-        _ => truncated(&format!("{}, {lead} before the fault: {}.", event.object, event.what), MAX_TEXT),
+        _ => {
+            truncated(&format!("{} changed {lead} before the fault: {}.", event.object, event.what), MAX_TEXT)
+        }
     })
 }
 

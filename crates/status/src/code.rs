@@ -7,118 +7,130 @@ use strum::{EnumMessage, EnumString, IntoStaticStr, VariantArray};
 #[strum(serialize_all = "snake_case")]
 pub enum Code {
     #[strum(
-        message = "those that get this realserver hang while they connect, unless it ignores only this director"
+        message = "clients that get this realserver hang while they connect, unless it ignores only this \
+                   director"
     )]
     RealserverLacksVip,
-    #[strum(message = "those that get this realserver are refused")]
+    #[strum(message = "clients that get this realserver are refused")]
     RealserverRefusesVip,
-    #[strum(message = "this realserver serves none")]
+    #[strum(message = "this realserver serves no clients")]
     RealserverDown,
-    #[strum(message = "those that get this realserver hang while they connect")]
+    #[strum(message = "clients that get this realserver hang while they connect")]
     RealserverBehindRouter,
-    #[strum(message = "at times all reach this one realserver, and connections break when that changes")]
+    #[strum(
+        message = "at times, all clients reach this one realserver, and connections break when that changes"
+    )]
     RealserverAnswersArp,
-    #[strum(message = "those that get this realserver hang while they connect")]
+    #[strum(message = "clients that get this realserver hang while they connect")]
     NatBypass,
-    #[strum(message = "those in this network hang while they connect")]
+    #[strum(message = "clients in this network hang while they connect")]
     ClientsInRealserverNetwork,
-    #[strum(message = "uploads hang for those whose firewall drops ICMP")]
+    #[strum(message = "uploads hang for clients whose firewall drops ICMP")]
     TunnelMss,
-    #[strum(message = "uploads hang")]
+    #[strum(message = "large uploads hang")]
     TunnelMtu,
-    #[strum(message = "nothing, but lvsd cannot tell whether they are served")]
+    #[strum(message = "clients notice nothing, but lvsd cannot tell whether they are served")]
     AnswersDropped,
-    #[strum(message = "they hang while they connect")]
+    #[strum(message = "clients hang while they connect")]
     NatAnswersDropped,
-    #[strum(message = "those behind a router hang while they connect")]
+    #[strum(message = "clients behind a router hang while they connect")]
     NatAnswersUnrouted,
-    #[strum(message = "they hang or are refused")]
+    #[strum(message = "clients hang or are refused")]
     PacketsDropped,
-    #[strum(message = "they do not reach the realservers")]
+    #[strum(message = "clients do not reach the realservers")]
     PacketsDiverted,
     #[strum(
         message = "closed connections stay open in IPVS and on realservers, and a client that reuses its port fails"
     )]
     FinsDropped,
-    #[strum(message = "they hang or are refused")]
+    #[strum(message = "clients hang or are refused")]
     InterfaceInVrf,
-    #[strum(message = "their connections hang after the first packets")]
+    #[strum(message = "connections hang after the first packets")]
     FlowtableBypassesIpvs,
-    #[strum(message = "they hang while they connect")]
+    #[strum(message = "clients hang while they connect")]
     HandshakesFail,
-    #[strum(message = "nothing, until the director or the realservers are overloaded")]
+    #[strum(message = "clients notice nothing until the director or the realservers are overloaded")]
     SynBurst,
     #[strum(message = "when no port is free, new connections hang")]
     SourcePorts,
-    #[strum(message = "each of their packets costs more, so the director is overloaded sooner")]
+    #[strum(message = "each packet takes more processor time, so the director is overloaded sooner")]
     ConnectionTableSmall,
-    #[strum(message = "those of the omitted connections can lose them when a VIP moves")]
+    #[strum(message = "connections that were not copied can break when a VIP moves")]
     MirrorFull,
-    #[strum(message = "either none is served, or they notice nothing")]
+    #[strum(message = "either no client is served, or only lvsd's checks are affected")]
     PathsUnverified,
-    #[strum(message = "nothing, but lvsd cannot tell whether these realservers serve them")]
+    #[strum(message = "clients notice nothing, but lvsd cannot tell whether these realservers serve them")]
     PathsLimited,
-    #[strum(message = "they get a failed realserver for longer")]
+    #[strum(message = "clients are sent to a failed realserver for longer")]
     ChecksLimited,
-    #[strum(message = "they lose realservers that work, because their checks fail")]
+    #[strum(message = "working realservers get no clients, because their checks fail")]
     ChecksFromVip,
-    #[strum(message = "none reaches this address")]
+    #[strum(message = "no client reaches this address")]
     AddressMissing,
-    #[strum(message = "some reach the other host, and connections break")]
+    #[strum(message = "some clients reach the other host, and connections break")]
     AddressConflict,
-    #[strum(message = "their packets, or the answers, take another way than the file says")]
+    #[strum(message = "packets of clients, or the answers, take another route than the configuration says")]
     RouteUnused,
-    #[strum(message = "those in the network of the vip hang, unless the router sends their answers back")]
+    #[strum(message = "clients in the VIP's network hang, unless the router sends their answers back")]
     LocalAnswersRouted,
-    #[strum(message = "they are refused, or hang")]
+    #[strum(message = "clients are refused, or hang")]
     ProgramMissesVip,
-    #[strum(message = "they drop its answers")]
+    #[strum(message = "clients drop the server's answers")]
     UdpAnswersFromOtherAddress,
-    #[strum(message = "all share one realserver while the others are idle")]
+    #[strum(message = "all clients share one realserver while the others are idle")]
     SchedulerUsesOneRealserver,
-    #[strum(message = "the kernel drops their packets, or the answers to checks through the vip")]
+    #[strum(message = "the kernel drops the packets of clients, or the answers to checks through the VIP")]
     RpFilter,
-    #[strum(message = "none reaches the vip after its announcement is forgotten")]
+    #[strum(message = "no client reaches the VIP once the neighbours' ARP entries have expired")]
     ArpIgnore,
-    #[strum(message = "none is served while a backup daemon of IPVS runs")]
+    #[strum(message = "no client is served while the backup sync daemon of IPVS runs")]
     BackupOnly,
-    #[strum(message = "one that uses a port again returns to its realserver, even to a dead one")]
+    #[strum(message = "a client that reuses a port returns to its former realserver, even to a dead one")]
     ConnReuseMode,
-    #[strum(message = "the answers of realservers by NAT do not reach them")]
+    #[strum(message = "the answers of NAT realservers do not reach clients")]
     ForwardingOff,
-    #[strum(message = "when it is full, new connections hang")]
+    #[strum(message = "when the table is full, new connections hang")]
     ConntrackFull,
     #[strum(message = "new connections hang long before the table reaches its limit")]
     ConntrackBuckets,
-    #[strum(message = "when it is full, realservers and routers become unreachable")]
+    #[strum(message = "when the table is full, realservers and routers become unreachable")]
     NeighboursFull,
     #[strum(message = "both programs undo each other's changes, and connections break")]
     OtherBalancer,
-    #[strum(message = "connections stall whenever it configures the interface again")]
+    #[strum(message = "connections stall whenever systemd-networkd configures the interface again")]
     NetworkdRemovesVips,
-    #[strum(message = "their answers take another way whenever it configures any interface")]
+    #[strum(
+        message = "answers to clients take another route whenever systemd-networkd configures any interface"
+    )]
     NetworkdRemovesRoutes,
-    #[strum(message = "connections stall whenever it configures the interface again")]
+    #[strum(message = "connections stall whenever NetworkManager configures the interface again")]
     NetworkManagerRemovesVips,
-    #[strum(message = "all are refused")]
+    #[strum(message = "all clients are refused")]
     FirewalldBlocksPort,
-    #[strum(message = "the answers of realservers by NAT do not reach them")]
+    #[strum(message = "the answers of NAT realservers do not reach clients")]
     DockerDropsForwarding,
-    #[strum(message = "nothing yet, but what only one release can do changes with a failover")]
+    #[strum(
+        message = "clients notice nothing yet, but features that only one release has come and go with a failover"
+    )]
     PeerVersion,
-    #[strum(message = "after a failover, they get other services or realservers")]
+    #[strum(message = "after a failover, clients get other services or realservers")]
     PeerFile,
-    #[strum(message = "they may get realservers that an operator has drained: the latest command counts")]
+    #[strum(
+        message = "clients may get realservers that an operator has drained, because the command with the latest \
+                   time counts"
+    )]
     PeerClock,
     #[strum(
-        message = "nothing yet, but large heartbeats and documents are lost, so vips may move without a reason"
+        message = "clients notice nothing yet, but large heartbeats are lost, so VIPs may move without a reason"
     )]
     HeartbeatMtu,
-    #[strum(message = "they are served by the former file, until the next reload or restart")]
+    #[strum(message = "the former configuration serves clients until the next reload or restart")]
     FileNotLoaded,
-    #[strum(message = "they get this machine again if the file has it under another name or address")]
+    #[strum(
+        message = "this machine gets clients again if the configuration has it under another name or address"
+    )]
     OverrideEnded,
-    #[strum(message = "see `lvsd status`")]
+    #[strum(message = "`lvsd status` says what clients notice")]
     StatusProblem,
 }
 

@@ -73,12 +73,12 @@ impl Delivery {
                 other("may be failing", "its realservers are up here, but clients may not reach them")
             }
             Self::Fallback if service.state == ServiceState::Up => {
-                other("fallback", "only the fallback serves on the director with its vip")
+                other("fallback", "only the fallback serves on the director with its VIP")
             }
             _ if !self.overrules(service) => own,
-            Self::Unknown => other("not served here", "no director is known to answer for its vip"),
-            Self::Unreachable => other("not served", "no director answers for its vip"),
-            _ => other("not served", "it is down on the director with its vip"),
+            Self::Unknown => other("not served here", "no director is known to answer for its VIP"),
+            Self::Unreachable => other("not served", "no director answers for its VIP"),
+            _ => other("not served", "it is down on the director with its VIP"),
         }
     }
 }
@@ -161,7 +161,7 @@ impl<'a> Deliveries<'a> {
                 "this director is cut off"
             };
         } else if delivery.overrules(service) && self.awaits_quorum(service) {
-            shown.reason = "this director has no quorum, and so cannot own its vip";
+            shown.reason = "this director has no quorum, and so cannot own the service's VIP";
         }
         shown
     }

@@ -4,11 +4,12 @@ use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::{As, FromInto};
-use strum::{EnumMessage as _, VariantArray};
+use strum::EnumMessage as _;
 use support::object::Object;
 
 use super::Health;
 use super::code::Code;
+use super::runbooks::{self, Topic};
 
 /// A setting or a fault by which clients get worse service than the operator expects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -32,43 +33,6 @@ pub struct Finding {
     pub since: Timestamp,
     #[serde(skip)]
     pub topic: Topic,
-}
-
-/// Selects the root cause and the runbook of a problem, since most problems share one released code. Causes precede their consequences.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
-pub enum Topic {
-    /// The heartbeats, the broadcasts or the gateway of a pair.
-    Pair,
-    Quorum,
-    SilentNode,
-    LateNode,
-    Link,
-    /// A realserver serves although its checks fail.
-    Held,
-    FailedChecks,
-    /// A service lacks realservers.
-    Service,
-    /// A monitor of a VIP fails.
-    Program,
-    /// Packets may not get from a VIP to a realserver and back.
-    Path,
-    FileDiffers,
-    /// A reload was refused.
-    Refused,
-    Unowned,
-    /// A director cannot take over VIPs.
-    Takeover,
-    Unmanaged,
-    /// Another host uses an address.
-    Conflict,
-    Sync,
-    Voters,
-    Redundancy,
-    Rules,
-    SourcePorts,
-    LateChecks,
-    #[default]
-    Other,
 }
 
 impl Finding {
@@ -127,17 +91,29 @@ pub struct Problem {
     /// When the problem began, or was first detected.
     #[schemars(with = "support::schema::DateTime")]
     since: Timestamp,
+    /// The name of a page under `/runbook/`. Absent if only `other-problems` applies, and in the problems of other nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    runbook: Option<String>,
 }
 
 impl From<Finding> for Problem {
-    fn from(Finding { severity, object, what, command, since, .. }: Finding) -> Self {
-        Self { severity, object: object.to_string(), what, command, since }
+    fn from(Finding { severity, object, what, command, since, topic, .. }: Finding) -> Self {
+        let runbook = Some(runbooks::name_for(topic)).filter(|name| *name != runbooks::GENERAL);
+        Self {
+            severity,
+            object: object.to_string(),
+            what,
+            command,
+            since,
+            runbook: runbook.map(str::to_owned),
+        }
     }
 }
 
 impl From<Problem> for Finding {
-    fn from(Problem { severity, object, what, command, since }: Problem) -> Self {
-        Code::StatusProblem.finding(object, what, command).into_problem(severity, since)
+    fn from(Problem { severity, object, what, command, since, runbook }: Problem) -> Self {
+        let topic = runbook.and_then(|name| runbooks::topic_of(&name)).unwrap_or_default();
+        Self { severity, since, topic, ..Code::StatusProblem.finding(object, what, command) }
     }
 }
 

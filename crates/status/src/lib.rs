@@ -71,13 +71,14 @@ use summary::Traffic;
 
 pub use charts::Metric;
 pub use code::Code;
-pub use finding::{Diagnosis, Finding, Problem, Topic};
+pub use finding::{Diagnosis, Finding, Problem};
 pub use impairment::Impairment;
 pub use keywords::{ForwardingMethod, OverrideAction, Policy, Protocol, Role, ServiceProtocol};
 pub use model::{Persistence, ServiceState};
 pub use reported_cause::ReportedCause;
 pub use reported_cause::WithCauses;
 pub use routed_vip::{RouteState, RoutedVip, RoutedVipDirector};
+pub use runbooks::Topic;
 pub use vip_monitor::VipMonitor;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -81,7 +81,7 @@ const TOKENS: [Metric<u64>; 1] =
     })];
 
 const CLUSTER: [Metric<Cluster>; 9] = [
-    (Gauge, "lvsd_cluster_quorate", "Whether a majority has a DC", |out, cluster, _| {
+    (Gauge, "lvsd_cluster_quorate", "Whether a majority has a leader", |out, cluster, _| {
         out.add(&[], u32::from(cluster.quorate))
     }),
     (
@@ -90,7 +90,7 @@ const CLUSTER: [Metric<Cluster>; 9] = [
         "Whether absent nodes leave a VIP without a spare vote or director",
         |out, _, status| out.add(&[], u32::from(LostRedundancy::of(status).is_some())),
     ),
-    (Gauge, "lvsd_cluster_term", "Term of the DC", |out, cluster, _| out.add(&[], cluster.term)),
+    (Gauge, "lvsd_cluster_term", "Term of the leader", |out, cluster, _| out.add(&[], cluster.term)),
     (
         Gauge,
         "lvsd_cluster_votes",
@@ -100,7 +100,7 @@ const CLUSTER: [Metric<Cluster>; 9] = [
     (Gauge, "lvsd_cluster_votes_needed", "Size of a majority", |out, cluster, _| {
         out.add(&[], cluster.votes_needed)
     }),
-    (Gauge, "lvsd_cluster_dc", "Whether a node is the DC", |out, cluster, _| {
+    (Gauge, "lvsd_cluster_dc", "Whether a node is the leader (DC)", |out, cluster, _| {
         let mut nodes = cluster.nodes.iter().map(|node| &node.name);
         nodes.try_for_each(|node| out.add(&[("node", node)], u32::from(cluster.dc.as_ref() == Some(node))))
     }),

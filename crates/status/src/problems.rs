@@ -192,7 +192,8 @@ impl<'a> ProblemList<'a> {
 
     pub fn conflicts(&mut self, vip: &Vip) {
         for conflict in &vip.conflicts {
-            let what = format!("{} uses {}, too; find that host", conflict.mac, conflict.address);
+            let what =
+                format!("{} uses {} too; remove the address from that host", conflict.mac, conflict.address);
             let command = format!("arping -c 3 -I {} {}", shell_word(&vip.interface), conflict.address);
             let finding = Code::AddressConflict.finding(Object::Vip(vip.name.clone()), what, command);
             self.problems.push(finding.into_problem(Health::Degraded, conflict.at));

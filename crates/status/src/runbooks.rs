@@ -1,8 +1,44 @@
 //! The runbooks of `docs/runbooks`. They are part of the program, because an outage can cut off other hosts.
 
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
+use strum::VariantArray;
 
-use super::Topic;
+/// Selects the root cause and the runbook of a problem, since most problems share one released code. Causes precede their consequences.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
+pub enum Topic {
+    /// The heartbeats, the broadcasts or the gateway of a pair.
+    Pair,
+    Quorum,
+    SilentNode,
+    LateNode,
+    Link,
+    /// A realserver serves although its checks fail.
+    Held,
+    FailedChecks,
+    /// A service lacks realservers.
+    Service,
+    /// A monitor of a VIP fails.
+    Program,
+    /// Packets may not get from a VIP to a realserver and back.
+    Path,
+    FileDiffers,
+    /// A reload was refused.
+    Refused,
+    Unowned,
+    /// A director cannot take over VIPs.
+    Takeover,
+    Unmanaged,
+    /// Another host uses an address.
+    Conflict,
+    Sync,
+    Voters,
+    Redundancy,
+    Rules,
+    SourcePorts,
+    LateChecks,
+    #[default]
+    Other,
+}
 
 #[derive(Debug)]
 pub(crate) struct Runbook {
@@ -30,6 +66,14 @@ pub(crate) fn find(name: &str) -> Option<&'static Runbook> {
     ALL.iter().find(|runbook| runbook.name == name)
 }
 
+/// The runbook of the problems that have none of their own.
+pub(super) const GENERAL: &str = "other-problems";
+
+/// One of the topics that have this runbook.
+pub(super) fn topic_of(name: &str) -> Option<Topic> {
+    Topic::VARIANTS.iter().copied().find(|topic| name_for(*topic) == name)
+}
+
 pub(super) const fn name_for(topic: Topic) -> &'static str {
     match topic {
         Topic::Pair => "pair-divided",
@@ -50,7 +94,7 @@ pub(super) const fn name_for(topic: Topic) -> &'static str {
         Topic::Rules => "rules",
         Topic::SourcePorts => "source-ports",
         Topic::LateChecks => "checks-late",
-        Topic::Path | Topic::Voters | Topic::Unmanaged | Topic::Other => "other-problems",
+        Topic::Path | Topic::Voters | Topic::Unmanaged | Topic::Other => GENERAL,
     }
 }
 
@@ -110,8 +154,6 @@ fn anchor(heading: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use strum::VariantArray as _;
-
     use super::*;
 
     #[test]

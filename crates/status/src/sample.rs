@@ -200,7 +200,7 @@ pub(crate) fn cluster() -> Cluster {
         peers_heard: ["litsha22".into(), "litsha23".into()].into(),
         faults: [("spare".into(), "its interface has no carrier".into())].into(),
         sync: Some(Sync { sent: sync(1_204), received: sync(0) }),
-        problems: vec![problem(Health::Degraded, "file", "the changed file was refused")],
+        problems: vec![problem(Health::Degraded, "file", "lvsd refused the changed file")],
         ..node("litsha22", Role::Director, NodeState::Online, Some(0.12), &[Up, Down])
     };
     Cluster {
@@ -287,7 +287,7 @@ fn vips() -> Vec<Vip> {
         Vip {
             announced: Some(announced),
             snat: Some(snat),
-            ..vip("web", Some("litsha21"), "preferred director")
+            ..vip("web", Some("litsha21"), "its owner is the preferred director")
         },
         Vip {
             awaits: Some(Awaited { node: "litsha21".into(), why: "litsha21 has just returned".into() }),
@@ -361,7 +361,7 @@ pub fn rich() -> Status {
             since: Timestamp::UNIX_EPOCH,
             topic: Topic::Other,
             what: "net.ipv4.vs.backup_only is 1".into(),
-            effect: "none is served while a backup daemon of IPVS runs".into(),
+            effect: "no client is served while the backup sync daemon of IPVS runs".into(),
             command: "sysctl -w net.ipv4.vs.backup_only=0".into(),
         }],
         config: ActiveConfig {

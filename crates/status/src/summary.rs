@@ -18,7 +18,7 @@ use support::format::truncated;
 
 use super::finding::Problem;
 use super::impairment::Impairment;
-use super::{Finding, Service, Status, Vip};
+use super::{Finding, Service, Status, Topic, Vip};
 
 const MAX_PROBLEMS: usize = 20;
 /// The longest text of a problem in the status summary sent to other directors, in characters.
@@ -210,6 +210,8 @@ fn truncated_problem(problem: &Finding) -> Finding {
         object: truncated(&problem.object.to_string(), MAX_TEXT).into(),
         what: truncated(&problem.what, MAX_TEXT),
         command: truncated(&problem.command, MAX_TEXT),
+        // The summary has no runbooks: the status of the sender names them.
+        topic: Topic::Other,
         ..problem.clone()
     }
 }

@@ -22,8 +22,9 @@ use super::delivery::{Deliveries, Delivery, Shown};
 use super::explain::{Explanation, Subject};
 use super::headline::Headline;
 use super::wording::Level;
-use super::{Finding, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip};
+use super::{Finding, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip, runbooks};
 
+use cards::runbook_path;
 use diagnosis::write_finding;
 use events::EventRows;
 use objects::Objects;
@@ -84,6 +85,7 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
         writer.title("problems");
         for problem in &status.problems {
             write_problem(&mut writer, problem, None, &since_text(problem.since, now));
+            write_runbook(&mut writer, problem);
         }
     }
     for (node, problems) in status.problems_elsewhere() {
@@ -173,6 +175,7 @@ pub fn render_explanation(
         writer.title("problems");
         for problem in problems {
             write_problem(&mut writer, problem, Some(object), &began(problem.since));
+            write_runbook(&mut writer, problem);
         }
     }
     if let Some(service) = service
@@ -273,6 +276,13 @@ fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option
     let is_repeated = explained.is_some_and(|object| object.command() == problem.command);
     if !problem.command.is_empty() && !is_repeated {
         writer.line(&[Cell::new(""), Cell::new(""), Cell::new(format!("# {}", problem.command))]);
+    }
+}
+
+/// Pipes keep their released lines.
+fn write_runbook(writer: &mut StyledWriter, problem: &Finding) {
+    if writer.is_terminal() {
+        writer.indented(2, format!("Runbook: {}", runbook_path(runbooks::name_for(problem.topic))));
     }
 }
 

@@ -239,12 +239,12 @@ impl Cluster {
         }
 
         if node.config_match == Some(false) {
-            remarks.push("its file differs".to_owned());
+            remarks.push("its configuration file differs".to_owned());
         }
         if node.cib_match == Some(false)
             && let Some(cib) = &node.cib
         {
-            remarks.push(format!("its document is {} ({})", cib.version, cib.digest));
+            remarks.push(format!("its cluster document is {} ({})", cib.version, cib.digest));
         }
         if node.deadtime_match == Some(false) {
             remarks.push("its deadtime differs".to_owned());
@@ -375,7 +375,7 @@ impl Vip {
             remarks.push(format!("{} NAT {rules} {state}", snat.rules.len()));
         }
         let conflicts = self.conflicts.iter();
-        remarks.extend(conflicts.map(|conflict| format!("{} uses {}, too", conflict.mac, conflict.address)));
+        remarks.extend(conflicts.map(|conflict| format!("{} uses {} too", conflict.mac, conflict.address)));
         if self.owner.is_none() {
             remarks.extend(self.obstacles.iter().map(|(node, why)| format!("{node}: {why}")));
         }

@@ -250,7 +250,6 @@ impl Events {
         kind: Kind,
         items: impl IntoIterator<Item = T>,
         describe: impl Fn(T) -> (O, String),
-        others: &str,
         cause: impl Into<&'static str>,
     ) {
         let cause = cause.into();
@@ -258,13 +257,18 @@ impl Events {
         for (object, what) in items.by_ref().take(MAX_EVENTS).map(describe) {
             self.record(kind, object, what, cause);
         }
-        self.record_others(kind, items.count(), others, cause);
+        self.record_others(kind, items.count(), cause);
     }
 
     /// Records one summary event for the `count` objects that got no event of their own, if there are any.
-    pub fn record_others(&self, kind: Kind, count: usize, what: &str, cause: impl Into<&'static str>) {
+    pub fn record_others(&self, kind: Kind, count: usize, cause: impl Into<&'static str>) {
         if count > 0 {
-            self.record(kind, Object::More(count), what, cause);
+            self.record(
+                kind,
+                Object::More(count),
+                "the same happened to these objects, which are not listed",
+                cause,
+            );
         }
     }
 

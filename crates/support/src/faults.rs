@@ -72,13 +72,16 @@ impl FaultKind {
     #[must_use]
     pub const fn end(self) -> Option<(Kind, &'static str)> {
         match self {
-            Self::Kernel => Some((Kind::KernelRecovered, "reads and writes succeed again")),
-            Self::Route => Some((
-                Kind::KernelRecovered,
-                "the routes and rules are correct again, or not needed any more",
-            )),
-            Self::Interface => Some((Kind::KernelRecovered, "exists again, or is not needed any more")),
-            Self::Rules => Some((Kind::RulesChanged, "can be read and written again")),
+            Self::Kernel => {
+                Some((Kind::KernelRecovered, "lvsd can read and change the kernel's settings again"))
+            }
+            Self::Route => {
+                Some((Kind::KernelRecovered, "the routes and rules are correct again, or no longer needed"))
+            }
+            Self::Interface => {
+                Some((Kind::KernelRecovered, "the interface exists again, or is no longer needed"))
+            }
+            Self::Rules => Some((Kind::RulesChanged, "lvsd can read and write the NAT rules again")),
             Self::Storage
             | Self::ClusterStorage
             | Self::Page
@@ -182,7 +185,7 @@ impl Faults {
 
     fn record_ends(&self, kind: FaultKind, objects: impl IntoIterator<Item = Object>, cause: &'static str) {
         if let Some((end, what)) = kind.end() {
-            self.events.record_all(end, objects, |object| (object, what.to_owned()), what, cause);
+            self.events.record_all(end, objects, |object| (object, what.to_owned()), cause);
         }
     }
 

@@ -212,8 +212,8 @@ impl Reader<'_> {
         }
 
         if text.node.len() > MAX_NODES || text.vip.len() > MAX_VIPS {
-            let maximum = format!("the maximum is {MAX_NODES} nodes and {MAX_VIPS} vips");
-            self.problem(format_args!("there are too many nodes or vips; {maximum}"));
+            let maximum = format!("the maximum is {MAX_NODES} nodes and {MAX_VIPS} VIPs");
+            self.problem(format_args!("there are too many nodes or VIPs; {maximum}"));
         }
         for section in text.node {
             let NodeText { name, role, standby } = self.enter(section);

@@ -212,15 +212,16 @@ impl Default for LocalStatus {
 /// Why a proposed CIB document was not committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposalError {
-    #[error("another change was committed first: the document is now {0}")]
+    #[error("another change was committed first, and the cluster document now has version {0}")]
     Conflict(Version),
-    #[error("no majority of nodes with a leader is heard, so nothing was changed")]
+    #[error("this node has no quorum, so nothing was changed")]
     NoQuorum,
     /// The cluster leader (DC) may have received the proposed CIB document, but no majority confirmed it in time.
     #[error("no majority has confirmed it in time; it may still take effect")]
     Uncertain,
     #[error(
-        "the leader rejected the change: it cannot read the document, the version is not newer, or the voters differ"
+        "the leader rejected the change, because it cannot read the cluster document, the version is not \
+         newer, or the voters differ"
     )]
     Invalid,
     #[error("too many changes are pending; try again later")]

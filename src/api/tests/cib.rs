@@ -166,9 +166,9 @@ async fn a_document_is_replaced_completely_or_not_at_all() {
             "dry run: the document would change from 0.5.0 to 0.6.0",
         ),
         ("?if_version=0.5.0", standby(), Ok, true, "the document is now 0.6.0"),
-        ("?if_version=0.4.0", standby(), not_proposed, false, "its version is 0.5.0, not 0.4.0"),
-        ("", standby(), conflict, false, "another change was committed first: the document is now 0.5.1"),
-        ("", standby(), no_quorum, false, "can read the document, but cannot change it"),
+        ("?if_version=0.4.0", standby(), not_proposed, false, ", and has version 0.5.0, not 0.4.0"),
+        ("", standby(), conflict, false, "another change was committed first, so version 0.5.1"),
+        ("", standby(), no_quorum, false, "can read the cluster document, but cannot change it"),
         (
             "",
             without_owner(),

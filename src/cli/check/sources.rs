@@ -81,6 +81,9 @@ mod tests {
         let saved = [(Source::File(list), vec![Server::new([192, 0, 2, 10].into(), None)])];
         let config = config.with_discovered(&saved.into()).unwrap();
         let problem = check(&config, &[]).next().unwrap();
-        assert!(!problem.is_error() && problem.message.contains("list:2: port 0"), "{problem}");
+        assert!(
+            !problem.is_error() && problem.message.contains("list:2: a realserver cannot have port 0"),
+            "{problem}"
+        );
     }
 }

@@ -16,7 +16,7 @@ use super::token;
 use crate::cli::allow_apply::allow_writing;
 use crate::cli::apply::print_result;
 use crate::cli::client::converse;
-use crate::cli::output::Format;
+use crate::cli::output::{Format, print_remark};
 
 /// How long the daemon may take to stop, to start and to elect itself, with the longest `deadtime`.
 const START_TIMEOUT: Duration = Duration::from_secs(200);
@@ -123,9 +123,10 @@ fn confirm(warnings: &str, format: Format) -> anyhow::Result<()> {
         io::stdin().is_terminal() && !format.json,
         "{warnings}\nNothing was changed. To accept this, repeat the command with --yes."
     );
-    eprint!("{warnings}\nType yes to continue: ");
+    print_remark(warnings);
+    eprint!("Type yes to continue: ");
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer).context("read the answer")?;
+    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
     ensure!(answer.trim().eq_ignore_ascii_case("yes"), "nothing was changed");
     Ok(())
 }

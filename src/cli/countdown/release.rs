@@ -55,7 +55,7 @@ fn effects(status: &Status) -> Vec<String> {
 
     let mut effects = Vec::new();
     if !status.vips.is_empty() && cluster.is_some_and(|cluster| needs_vote_of(cluster, &status.node)) {
-        effects.push("the cluster would lose its majority, which can stop all vips".to_owned());
+        effects.push("the cluster would lose its majority, which can stop all VIPs".to_owned());
     }
     if !stranded.is_empty() {
         effects.push(format!("no other director is known to take over vip {}", listed(&stranded, MAX_NAMES)));
@@ -108,7 +108,7 @@ mod tests {
 
     use super::*;
 
-    const MAJORITY: &str = "the cluster would lose its majority, which can stop all vips";
+    const MAJORITY: &str = "the cluster would lose its majority, which can stop all VIPs";
     const STRANDED: &str = "no other director is known to take over vip internal";
 
     #[test]

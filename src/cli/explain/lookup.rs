@@ -40,7 +40,7 @@ fn of_any_kind(status: &Status, name: &str) -> anyhow::Result<Vec<Subject>> {
     }
     ensure!(
         !subjects.is_empty(),
-        "there is no service, realserver, vip or node {name:?}; {}",
+        "there is no service, realserver, VIP or node {name:?}; {}",
         advice_for_unknown(status, name)
     );
     Ok(subjects)
@@ -76,7 +76,7 @@ fn advice_for_unknown(status: &Status, name: &str) -> String {
         known.extend(service.realservers.iter().map(|realserver| realserver.name.as_str()));
     }
     if status.is_witness() {
-        "a witness knows only nodes and vips, which `lvsd status` lists".to_owned()
+        "a witness knows only nodes and VIPs, which `lvsd status` lists".to_owned()
     } else if name == status.node {
         "this director is in no cluster, so run `lvsd status` without a name".to_owned()
     } else if let Some(similar) = nearest(name, known, MAX_TYPOS) {

@@ -10,7 +10,7 @@ use lvsd::membership::token::Token;
 
 pub(in crate::cli) fn read_token(argument: &str) -> anyhow::Result<Token> {
     let text = if argument == "-" {
-        first_line(io::stdin().lock()).context("read the token from standard input")?
+        first_line(io::stdin().lock()).context("cannot read the token from standard input")?
     } else {
         argument.to_owned()
     };

@@ -18,7 +18,7 @@ use lvsd::status::Status;
 
 use super::switch::{LVSD, stop_lvsd};
 use super::virtual_mac;
-use crate::cli::output::Format;
+use crate::cli::output::{Format, print_progress, print_remark};
 use crate::cli::systemd::{is_ready, is_running, systemctl};
 use crate::cli::{client, file_error, operator};
 
@@ -51,7 +51,7 @@ pub(super) fn restore(socket: &Path, file: &Path, unit: &str) -> anyhow::Result<
     } else {
         match remaining_vips(file) {
             Ok(vips) => addresses.extend(vips),
-            Err(error) => eprintln!("{UNPROTECTED}: {error:#}"),
+            Err(error) => print_remark(format_args!("{UNPROTECTED}: {error:#}")),
         }
     }
 
@@ -63,7 +63,7 @@ pub(super) fn restore(socket: &Path, file: &Path, unit: &str) -> anyhow::Result<
     // Adding the copies again resets their lifetime: they now only have to last until the started program has added its addresses.
     add_for(&mut kernel, &copies, TAKEOVER_SECONDS);
     virtual_mac::return_addresses(&addresses)?;
-    println!("{unit} has replaced lvsd");
+    print_progress(format_args!("{unit} has replaced lvsd"));
     Ok(())
 }
 
@@ -82,7 +82,7 @@ fn daemon_status(socket: &Path) -> anyhow::Result<Option<Status>> {
 fn remaining_vips(file: &Path) -> anyhow::Result<Vec<IpNet>> {
     // A wrong edit of the file can be the reason why lvsd does not run.
     let source = last_loaded_copy(&Store::default_directory()).unwrap_or_else(|| file.to_owned());
-    let text = fs::read(&source).with_context(|| format!("read {}", source.display()))?;
+    let text = fs::read(&source).with_context(|| format!("cannot read {}", source.display()))?;
     let config = Config::parse_for(&Purpose::Description, file, &text)
         .map_err(|report| file_error(&source, &report))?;
     let config = interface_names::resolve(config, &[]);
@@ -115,7 +115,7 @@ fn local_copies(addresses: &[IpNet], present: &BTreeSet<InterfaceAddress>) -> Ve
 fn add_for(kernel: &mut Addresses, copies: &[InterfaceAddress], seconds: u32) {
     for copy in copies {
         if let Err(error) = kernel.add_for(&copy.interface, copy.net, seconds) {
-            eprintln!("{UNPROTECTED}: {error}");
+            print_remark(format_args!("{UNPROTECTED}: {error}"));
         }
     }
 }

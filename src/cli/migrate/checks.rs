@@ -11,6 +11,7 @@ use lvsd::support::format::error_text;
 use super::monitors::{self, Failure};
 use super::switch::LVSD;
 use super::virtual_mac;
+use crate::cli::output::print_remark;
 use crate::cli::systemd::{is_running, property};
 
 /// Fails if clients would lose a VIP, and prints what else they would notice. `file` has the text of `config`.
@@ -31,10 +32,10 @@ pub(super) fn check(config: &Config, file: &Path, unit: &str) -> anyhow::Result<
     }
     config.vips.iter().try_for_each(|vip| virtual_mac::check(&kernel, vip))?;
     if let Err(error) = lease_filter::check_support() {
-        eprintln!(
+        print_remark(format_args!(
             "This kernel cannot enforce leases, so the VIPs of this machine will be missing for a few seconds: {}",
             error_text(&error)
-        );
+        ));
     }
 
     for Failure { vip, monitor, required, detail } in monitors::failures(config, file)? {
@@ -45,12 +46,12 @@ pub(super) fn check(config: &Config, file: &Path, unit: &str) -> anyhow::Result<
                 "{what}, so this machine would lose the VIP {vip}. Nothing was changed. Correct the monitor; a program that works in a \
                  shell probably needs sandbox = false"
             ),
-            (true, false) => {
-                eprintln!("warning: {what}, so the VIP {vip} will move if the monitor passes elsewhere")
-            }
-            (false, true) => {
-                eprintln!("warning: {what}; this machine cannot take the VIP {vip} over until it passes")
-            }
+            (true, false) => print_remark(format_args!(
+                "warning: {what}, so the VIP {vip} will move if the monitor passes elsewhere"
+            )),
+            (false, true) => print_remark(format_args!(
+                "warning: {what}; this machine cannot take the VIP {vip} over until it passes"
+            )),
             (false, false) => {}
         }
     }

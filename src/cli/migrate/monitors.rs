@@ -45,7 +45,7 @@ pub(super) fn failures(config: &Config, file: &Path) -> anyhow::Result<Vec<Failu
     let unit = [unit, overrides(&env::current_exe()?, file).into_bytes()].concat();
     // systemd would not truncate the result of an interrupted trial.
     let _ = fs::remove_file(RESULT_FILE);
-    fs::write(UNIT_FILE, unit).with_context(|| format!("write {UNIT_FILE}"))?;
+    fs::write(UNIT_FILE, unit).with_context(|| format!("cannot write {UNIT_FILE}"))?;
 
     let result = systemctl(&["start", TRIAL]).and_then(|()| Ok(fs::read(RESULT_FILE)?));
     let _ = systemctl(&["reset-failed", TRIAL]);
@@ -54,7 +54,7 @@ pub(super) fn failures(config: &Config, file: &Path) -> anyhow::Result<Vec<Failu
     let result = result.with_context(|| {
         format!("lvsd cannot try the monitors in its unit; `journalctl -u {TRIAL}` has the reason. Nothing was changed")
     })?;
-    serde_json::from_slice(&result).context("read the results of the monitors")
+    serde_json::from_slice(&result).context("cannot read the results of the monitors")
 }
 
 /// The lines that turn the daemon's unit into the trial. In a unit, the last setting wins, and an empty one clears a list.

@@ -14,6 +14,7 @@ use lvsd::reconcile::state::Store;
 use super::keepalived;
 use super::sync_daemons::StoppedDaemons;
 use super::virtual_mac::MovedAddresses;
+use crate::cli::output::print_remark;
 use crate::cli::run;
 use crate::cli::systemd::{is_running, property, systemctl};
 
@@ -33,7 +34,7 @@ pub(super) fn replace(config: &Config, unit: &str) -> anyhow::Result<StoppedDaem
         if is_running(LVSD) {
             return Err(stop_error);
         }
-        eprintln!("{stop_error:#}");
+        print_remark(format_args!("{stop_error:#}"));
     }
     stopped.start_again();
     moved.remove();
@@ -76,11 +77,11 @@ fn disable_and_kill(unit: &str) -> anyhow::Result<()> {
     let no_restart = drop_ins.join("zz-lvsd-migrate.conf");
     fs::create_dir_all(&drop_ins)
         .and_then(|()| fs::write(&no_restart, "[Service]\nRestart=no\nKillMode=process\n"))
-        .with_context(|| format!("write {}", no_restart.display()))?;
+        .with_context(|| format!("cannot write {}", no_restart.display()))?;
 
     // The drop-in is removed even if the kill fails.
     let killed = systemctl(&["daemon-reload"]).and_then(|()| kill(unit));
-    fs::remove_file(&no_restart).with_context(|| format!("delete {}", no_restart.display()))?;
+    fs::remove_file(&no_restart).with_context(|| format!("cannot delete {}", no_restart.display()))?;
     systemctl(&["daemon-reload"])?;
     killed
 }
@@ -119,7 +120,7 @@ pub(super) fn stop_lvsd() -> anyhow::Result<()> {
     systemctl(&["disable", "--now", LVSD])?;
     systemctl(&["unset-environment", run::ADOPT_VARIABLE])?;
     if let Err(error) = lease_filter::remove_all() {
-        eprintln!("the filters that enforce leases stay: {error}");
+        print_remark(format_args!("the filters that enforce leases stay: {error}"));
     }
-    sync::remove(&Store::default_directory()).context("stop the synchronisation of connections")
+    sync::remove(&Store::default_directory()).context("cannot stop the synchronisation of connections")
 }

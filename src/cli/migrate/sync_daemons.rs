@@ -5,6 +5,8 @@ use ipvs::{Connection, SyncDaemon};
 use lvsd::cluster::sync;
 use lvsd::config::text::shell_word;
 
+use crate::cli::output::{print_progress, print_remark};
+
 /// The sync daemons that a migration has stopped.
 #[derive(Default)]
 pub(super) struct StoppedDaemons(Vec<SyncDaemon>);
@@ -13,9 +15,9 @@ impl StoppedDaemons {
     /// Stops the sync daemons of other programs. The kernel keeps the connections that they have copied.
     pub(super) fn stop_foreign(&mut self) -> anyhow::Result<()> {
         for daemon in sync::foreign_daemons()? {
-            Connection::open()?
-                .stop_daemon(daemon.role)
-                .with_context(|| format!("stop the kernel's {} synchronisation daemon", daemon.role))?;
+            Connection::open()?.stop_daemon(daemon.role).with_context(|| {
+                format!("cannot stop the kernel's {} synchronisation daemon", daemon.role)
+            })?;
             self.0.push(daemon);
         }
         Ok(())
@@ -26,7 +28,10 @@ impl StoppedDaemons {
         for daemon in &self.0 {
             let started = Connection::open().and_then(|mut ipvs| ipvs.start_daemon(daemon));
             if let Err(error) = started {
-                eprintln!("connections are not synchronised: {error}; run `{}`", start_command(daemon));
+                print_remark(format_args!(
+                    "connections are not synchronised: {error}; run `{}`",
+                    start_command(daemon)
+                ));
             }
         }
     }
@@ -34,13 +39,13 @@ impl StoppedDaemons {
     /// Prints how to start each daemon. `--back` leaves that to the unit, since the role of this director can change until then.
     pub(super) fn report(&self, unit: &str) {
         for daemon in &self.0 {
-            println!(
+            print_progress(format_args!(
                 "stopped the kernel's {} synchronisation daemon on {}, because lvsd runs its own; if you go back and {unit} does not \
                  start that daemon, run `{}`",
                 daemon.role,
                 daemon.interface,
                 start_command(daemon)
-            );
+            ));
         }
     }
 }

@@ -39,6 +39,7 @@ use super::checks::has_vip;
 use crate::cli::member::Machine;
 use crate::cli::member::invitation::{read_token, resolve};
 use crate::cli::member::state::StateDirectory;
+use crate::cli::output::print_progress;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -110,7 +111,7 @@ pub(super) fn follow(
     let prepared = Participant::prepare(machine, socket, unit, text);
     runtime.block_on(channel.answer(prepared.as_ref().map(drop)))?;
     let mut participant = prepared?;
-    println!("This machine is ready, and waits for the others.");
+    print_progress("This machine is ready, and waits for the others.");
     loop {
         let order = runtime
             .block_on(channel.receive(WAIT))
@@ -118,7 +119,7 @@ pub(super) fn follow(
         let result = match order {
             Order::Step(step) => participant.take(&step),
             Order::Finish(Ok(summary)) => {
-                println!("{summary}");
+                print_progress(summary);
                 return Ok(());
             }
             Order::Finish(Err(why)) => return Err(anyhow!(why)),

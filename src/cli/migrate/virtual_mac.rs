@@ -12,6 +12,8 @@ use lvsd::config::{Config, Vip};
 use lvsd::kernel::address::Addresses;
 use lvsd::kernel::{InterfaceAddress, KernelState, Link};
 
+use crate::cli::output::{print_progress, print_remark};
+
 /// keepalived creates its interfaces within this time after its start.
 const CREATION_TIME: Duration = Duration::from_secs(2);
 /// keepalived becomes master after three `advert_int`, by default within 4 s.
@@ -57,16 +59,16 @@ impl MovedAddresses {
                     self.0.push(address);
                 }
                 kernel.remove(&former.interface, former.net)?;
-                println!(
+                print_progress(format_args!(
                     "moved {net} from {}, which has a virtual MAC address, to {}",
                     former.interface, vip.interface
-                );
+                ));
             }
         }
         for (name, _) in state.links.iter().filter(|(_, link)| link.has_virtual_mac()) {
-            println!(
+            print_progress(format_args!(
                 "lvsd does not use the interface {name}; if it was keepalived's, `ip link delete {name}` or a reboot removes it"
-            );
+            ));
         }
         Ok(())
     }
@@ -77,7 +79,7 @@ impl MovedAddresses {
             let removed =
                 Addresses::open().and_then(|mut kernel| kernel.remove(&address.interface, address.net));
             if let Err(error) = removed {
-                eprintln!("{address} stays, and can cause two owners: {error}");
+                print_remark(format_args!("{address} stays, and can cause two owners: {error}"));
             }
         }
     }
@@ -101,10 +103,10 @@ pub(super) fn return_addresses(addresses: &[IpNet]) -> anyhow::Result<()> {
         }
         if start.elapsed() > ELECTION_TIME {
             for copy in remaining.iter().flat_map(|net| real_copies(&state, *net)) {
-                eprintln!(
+                print_remark(format_args!(
                     "warning: {copy} stays; if its instance has `use_vmac`, keepalived never removes it, so run `ip address delete {} dev {}`",
                     copy.net, copy.interface
-                );
+                ));
             }
             break;
         }

@@ -49,12 +49,13 @@ pub(super) async fn check_support(daemon: &Daemon, target: &RealserverQuery) -> 
     let usage: Usage = within(TIMEOUT, daemon.get(PATH, target)).await?;
     ensure!(
         !usage.destinations.is_empty(),
-        "lvsd only checks {}, and forwards nothing to it; leave --wait out",
+        "lvsd only checks {}, and forwards nothing to it; omit --wait",
         target.realserver
     );
     ensure!(
         usage.unanswered.is_empty() || !usage.has_earlier_release,
-        "--wait needs an answer from {}, but a node has an earlier release; nothing was changed. Upgrade it, or leave --wait out",
+        "--wait needs an answer from {}, but a node has an earlier release; nothing was changed. Upgrade \
+         it, or omit --wait",
         usage.unanswered.join(", ")
     );
     Ok(())

@@ -71,7 +71,11 @@ impl CibSession {
     /// Proposes a new CIB. Fails with a conflict unless it is based on the currently committed version.
     pub async fn replace(mut self, replacement: &Replacement) -> Result<Version, ReplaceError> {
         let document = Document::write(&replacement.cib).map_err(ReadError::Toml)?;
-        let text = format!("changes from {} to {}", replacement.base, document.version());
+        let text = format!(
+            "an operator changes the cluster document from version {} to {}",
+            replacement.base,
+            document.version()
+        );
         self.events.record(Kind::OperatorCommand, "cib", text, Cause::Operator);
         match self.proposer.propose(replacement.base, document).await {
             Ok(version) => Ok(version),

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::maintenance::Maintenance;
 use super::{Cause, ClusterMember, Kind, MoveTarget, Names, RequestError};
 use crate::cluster::cib::{ClusterState, ConnectivityChecks};
-use crate::cluster::{ClusterReport, Proposer, Tense, sync};
+use crate::cluster::{ClusterReport, Proposer, sync};
 use crate::config::text::operand;
 use crate::director::Prediction;
 use crate::support::object::Object;
@@ -24,7 +24,6 @@ use crate::support::object::Object;
 /// How long an operator's node or VIP command waits to take effect.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-const RESET: &str = "its fail count is reset, and the node is trusted again";
 const SOLE_VOTER: &str = "it has the only vote, so the cluster loses its quorum if lvsd stops there (`lvsd cluster token` adds nodes)";
 
 type Change = Box<dyn Fn(&mut Cib) + Send + Sync>;
@@ -316,7 +315,7 @@ impl PendingCommand {
         }
         clauses.extend(warnings);
         clauses.extend(self.postponed_returns());
-        Ok(format!("{}: {}; it took {seconds:.2} s", effect.object(names), clauses.join("; ")))
+        Ok(format!("{} {}; it took {seconds:.2} s", effect.object(names), clauses.join("; ")))
     }
 
     /// Removes an earlier move to the same node from the CIB. Such a move outlasts a failover, and the VIP would then wait as for any
@@ -400,11 +399,15 @@ impl ExpectedEffect {
     /// What the command asks of its [object](Self::object).
     fn intent(&self, names: &Names) -> String {
         match self {
-            Self::Standby { standby: true, .. } => "goes into standby".to_owned(),
-            Self::Standby { standby: false, .. } => "leaves standby".to_owned(),
-            Self::Move { to: Some(node), .. } => format!("moves to {}", names.node(*node)),
-            Self::Move { to: None, .. } => "the cluster places it again".to_owned(),
-            Self::CleanUp { .. } => RESET.to_owned(),
+            Self::Standby { standby: true, .. } => "an operator puts the node into standby".to_owned(),
+            Self::Standby { standby: false, .. } => "an operator ends the standby of the node".to_owned(),
+            Self::Move { to: Some(node), .. } => {
+                format!("an operator moves the VIP to {}", names.node(*node))
+            }
+            Self::Move { to: None, .. } => {
+                "an operator unpins the VIP, so the cluster chooses its owner again".to_owned()
+            }
+            Self::CleanUp { .. } => "an operator resets the fail count of the VIP".to_owned(),
         }
     }
 
@@ -440,28 +443,26 @@ impl ExpectedEffect {
         }
     }
 
+    /// What has happened to the [object](Self::object), as the rest of a sentence.
     fn result(&self, names: &Names, view: &View) -> String {
         match self {
-            Self::CleanUp { .. } => RESET.to_owned(),
+            Self::CleanUp { .. } => "has no fail count any more, so the node is trusted again".to_owned(),
             Self::Standby { standby: false, .. } => "is online again".to_owned(),
             Self::Standby { standby: true, node } => standby_result(view, names, *node),
             Self::Move { vip, to: Some(node) } if view.document.cib().declaration.is_stateful(vip) => {
                 format!("moved to {}", names.node(*node))
             }
             Self::Move { vip, to: Some(node) } => {
-                format!("moved to {}, until `lvsd vip unmove {}`", names.node(*node), operand(&vip))
+                format!(
+                    "moved to {}, and is pinned there until `lvsd vip unmove {}`",
+                    names.node(*node),
+                    operand(&vip)
+                )
             }
-            Self::Move { vip, to: None } => {
-                let id = VipId::of(vip);
-                let vip_view = view.vip(id);
-                let place = match vip_view.and_then(|vip| vip.owner) {
-                    Some(node) => format!("on {}", names.node(node)),
-                    None => "without an owner".to_owned(),
-                };
-                let reason =
-                    vip_view.and_then(|vip| vip.reason).map(|reason| names.reason(id, reason, Tense::Past));
-                format!("released; it is {place} ({})", reason.as_deref().unwrap_or("not placed yet"))
-            }
+            Self::Move { vip, to: None } => match view.vip(VipId::of(vip)).and_then(|vip| vip.owner) {
+                Some(node) => format!("is no longer pinned, and is on {}", names.node(node)),
+                None => "is no longer pinned, and has no owner".to_owned(),
+            },
         }
     }
 
@@ -477,10 +478,10 @@ impl ExpectedEffect {
                     return "it is not heard".to_owned();
                 }
             }
-            _ if !view.quorate => return "no majority of nodes with a leader is heard".to_owned(),
+            _ if !view.quorate => return "this node has no quorum".to_owned(),
             Self::Move { vip, to: Some(node) } => {
                 if let Some(error) = state.move_error(vip, *node) {
-                    return format!("{}: {error}", names.node(*node));
+                    return format!("it cannot move to {}, because {error}", names.node(*node));
                 }
             }
             Self::CleanUp { .. } | Self::Standby { standby: true, .. } | Self::Move { to: None, .. } => {}
@@ -499,13 +500,13 @@ fn standby_result(view: &View, names: &Names, node: NodeId) -> String {
         names.routed_vips().filter(|vip| !advertised_vips.contains(&VipId::of(vip))).collect();
 
     let are_all_served = unowned_vips.is_empty() && withdrawn_vips.is_empty();
-    let headline = if are_all_served { "is in standby and has no vip" } else { "is in standby" };
+    let headline = if are_all_served { "is in standby and has no VIP" } else { "is in standby" };
     let mut clauses = vec![headline.to_owned()];
     if !unowned_vips.is_empty() {
-        clauses.push(format!("without an owner: {}", unowned_vips.join(", ")));
+        clauses.push(format!("no director owns {}", unowned_vips.join(", ")));
     }
     if !withdrawn_vips.is_empty() {
-        clauses.push(format!("advertised by no director: {}", withdrawn_vips.join(", ")));
+        clauses.push(format!("no director advertises {}", withdrawn_vips.join(", ")));
     }
     if is_sole_voter(view, node) && view.vips.iter().any(|vip| vip.owner.is_some()) {
         clauses.push(format!("warning: {SOLE_VOTER}"));

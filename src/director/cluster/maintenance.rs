@@ -48,7 +48,8 @@ impl Maintenance {
 
         if let Some(partner) = self.missing_partner() {
             return Err(self.refuse(&format!(
-                "{partner} is not heard, and would take the vip once lvsd stops here; bring that director back first"
+                "{partner} is not heard, and would take the VIP once lvsd stops here; bring that \
+                 director back first"
             )));
         }
 
@@ -57,7 +58,7 @@ impl Maintenance {
         let unmanaged = Reservation { unmanaged: true, ..reserved.clone() };
         if let Some(other) = reservations.iter().flatten().find(|reservation| reservation.node != node) {
             return Err(self.refuse(&format!(
-                "a vip of its group is reserved for {}; run `lvsd vip manage {}` first",
+                "a VIP of its group is reserved for {}; run `lvsd vip manage {}` first",
                 other.node,
                 operand(&self.vip)
             )));
@@ -74,7 +75,8 @@ impl Maintenance {
         let has_required_monitor = self.proposer.committed().cib().declaration.has_required_monitor(vip);
         let monitor = if has_required_monitor { " or a required monitor fails" } else { "" };
         Ok(format!(
-            "vip {vip}: stays on {node}, even while lvsd is stopped{monitor} there, until `lvsd vip manage {}`",
+            "vip {vip} stays on {node}, even while lvsd is stopped{monitor} there, until \
+             `lvsd vip manage {}`",
             operand(&vip)
         ))
     }
@@ -83,7 +85,7 @@ impl Maintenance {
     pub(in crate::director) async fn manage(mut self, force: bool) -> Result<String, RequestError> {
         self.wait_for_cluster().await;
         if self.reservations().iter().all(Option::is_none) {
-            return Ok(format!("vip {}: the cluster places it", self.vip));
+            return Ok(format!("vip {} is managed already, so the cluster chooses its owner", self.vip));
         }
 
         // The VIPs of a group can have different reservations, if these were made before `with` grouped the VIPs.
@@ -91,8 +93,8 @@ impl Maintenance {
             if !force && let Some(owner) = self.names.node_named(&reservation.node) {
                 if !self.hears(owner).await {
                     let why = format!(
-                        "{} is not heard, and its kernel may still answer for the vip; start lvsd there, or if that host is off, use \
-                     --force",
+                        "{} is not heard, and its kernel may still answer for the VIP; start lvsd there, \
+                         or if that host is off, use --force",
                         reservation.node
                     );
                     return Err(self.refuse(&why));
@@ -104,7 +106,7 @@ impl Maintenance {
             }
             self.replace(Some(reservation), None).await?;
         }
-        Ok(format!("vip {}: the cluster places it again", self.vip))
+        Ok(format!("vip {} is managed again, so the cluster chooses its owner", self.vip))
     }
 
     /// Waits for the first heartbeats of all nodes, for `deadtime` at most. A daemon that has just started knows no owner yet.
@@ -171,7 +173,7 @@ impl Maintenance {
     }
 
     fn pending(&self, node: &str) -> RequestError {
-        let why = format!("{node} has not received the new document; repeat the command");
+        let why = format!("{node} has not received the new cluster document; repeat the command");
         RequestError::Pending { object: Object::Vip(self.vip.clone()), why }
     }
 

@@ -35,21 +35,28 @@ const RESERVE: usize = 1024;
 /// Why a realserver override does not apply to the whole cluster.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::director) enum Unshared {
-    #[error("only on this director")]
+    #[error("this applies only on this director")]
     Unwanted,
-    #[error("only on this director, which has no cluster")]
+    #[error("this applies only on this director, which has no cluster")]
     Alone,
-    #[error("ONLY on this director, which hears no majority; repeat the command when it does")]
+    #[error("this applies ONLY on this director, which hears no majority; repeat the command when it does")]
     NoQuorum,
-    #[error("ONLY on this director, because a node has an earlier release; repeat the command on the others")]
+    #[error(
+        "this applies ONLY on this director, because a node has an earlier release; repeat the command \
+         on the others"
+    )]
     EarlierRelease,
-    #[error("ONLY on this director, because it has never heard {0}; repeat the command on the others")]
+    #[error(
+        "this applies ONLY on this director, because it has never heard {0}; repeat the command on the \
+         others"
+    )]
     Unheard(String),
     #[error(
-        "perhaps ONLY on this director, because the cluster has not confirmed it ({0}); repeat the command"
+        "this may apply ONLY on this director, because the cluster has not confirmed it ({0}); repeat \
+         the command"
     )]
     Unchanged(#[from] EditError),
-    #[error("the document is full")]
+    #[error("the cluster document is full")]
     Full,
     #[error(transparent)]
     TooFew(TooFew),

@@ -56,10 +56,12 @@ impl PendingForecast {
             forecast.outages.extend(lost.of_service(&successor, health, kernel));
             match lost.gateway_of(&successor, health) {
                 Some(LostGateway { address, is_only_one: true }) => forecast.outages.push(format!(
-                    "the NAT realservers of service {name} would lose their likely gateway {address}, which no vip has any more"
+                    "the NAT realservers of service {name} would lose their likely gateway {address}, \
+                     which no VIP has any more"
                 )),
                 Some(LostGateway { address, is_only_one: false }) => forecast.warnings.push(format!(
-                    "no vip has {address} any more; service {name} will stop if that is the gateway of its realservers"
+                    "no VIP has {address} any more; service {name} will stop if that is the gateway of \
+                     its realservers"
                 )),
                 None => {}
             }
@@ -69,8 +71,9 @@ impl PendingForecast {
             changed.entry(new.name.clone()).or_default().extend(family);
             if has_untested_paths(&successor, health) {
                 forecast.warnings.push(format!(
-                    "service {name} reaches its realservers in a new way, and no check through the vip compares both ways, \
-                     so lvsd cannot always tell whether its clients are served; test that with `lvsd doctor`"
+                    "service {name} reaches its realservers in a new way, and no check through the VIP \
+                     compares both ways, so lvsd cannot always tell whether its clients are served; test \
+                     that with `lvsd doctor`"
                 ));
             }
         }

@@ -191,8 +191,9 @@ impl ForwardedService {
     fn lost_paths(&self, evidence: &str) -> FirstChecks {
         let service = &self.label;
         FirstChecks::Failed(format!(
-            "no realserver of service {service} answers through the vip any more: {evidence}; correct the file, \
-             or prepare the realservers with `lvsd realserver setup`. If only the checks fail, `lvsd apply --force` keeps the file"
+            "no realserver of service {service} answers through the VIP any more: {evidence}; correct \
+             the file, or prepare the realservers with `lvsd realserver setup`. If only the checks fail, \
+             `lvsd apply --force` keeps the file"
         ))
     }
 

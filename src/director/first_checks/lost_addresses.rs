@@ -74,7 +74,7 @@ impl<'a> LostAddresses<'a> {
         if addresses(old, family).any(|address| self.former_vips.contains(&address))
             && addresses(new, family).all(is_absent)
         {
-            return Some(format!("service {name} would be unreachable: no vip has its address {address}"));
+            return Some(format!("service {name} would be unreachable: no VIP has its address {address}"));
         }
 
         let lost: Family = *families(old).difference(&families(new)).next()?;

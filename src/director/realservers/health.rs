@@ -69,9 +69,9 @@ impl Realservers {
         self.report_health_changes(&health_changes, &former_states);
         // Realserver weights can change with each health check, so they cause no events.
         let describe = |change: &HealthChange<Key>| {
-            (change.key.object(), format!("it says {}", change.findings.agent_report))
+            (change.key.object(), format!("its agent says {}", change.findings.agent_report))
         };
-        self.events.record_all(Kind::OverrideChanged, agent_changes, describe, "not listed", Cause::Check);
+        self.events.record_all(Kind::OverrideChanged, agent_changes, describe, Cause::Check);
         self.report_service_changes(&service_changes, Cause::Check);
     }
 
@@ -147,7 +147,7 @@ impl Realservers {
                     let outcome = &last_check.outcome;
                     let took = outcome.took.as_millis();
                     let what = format!(
-                        "{} {} after {took} ms ({}); {effect}{lasted}",
+                        "the check returned {} {} after {took} ms ({}); {effect}{lasted}",
                         outcome.code, outcome.detail, last_check.streak
                     );
                     (what, last_check.monitor.check.name())
@@ -158,7 +158,7 @@ impl Realservers {
         }
 
         for (kind, count) in counts {
-            self.events.record_others(kind, count.saturating_sub(MAX_EVENTS), "not listed", Cause::Check);
+            self.events.record_others(kind, count.saturating_sub(MAX_EVENTS), Cause::Check);
         }
     }
 
@@ -184,13 +184,13 @@ impl Realservers {
                 Some((kind, effect(before, after)))
             }
             (_, Health::Up) if is_first_result => None,
-            (Key::VipMonitor { .. }, Health::Up) => Some((Kind::VipMonitorPassed, "up")),
+            (Key::VipMonitor { .. }, Health::Up) => Some((Kind::VipMonitorPassed, "the monitor is up")),
             // A required monitor fails at each start of a database's replica, which deserves no alert.
             (Key::VipMonitor { required, .. }, Health::Down) if !required || change.from == Health::Up => {
-                Some((Kind::VipMonitorFailed, "down"))
+                Some((Kind::VipMonitorFailed, "the monitor is down"))
             }
-            (_, Health::Up) => Some((Kind::ConnectivityChanged, "up")),
-            (_, Health::Down) => Some((Kind::ConnectivityChanged, "down")),
+            (_, Health::Up) => Some((Kind::ConnectivityChanged, "the target is up")),
+            (_, Health::Down) => Some((Kind::ConnectivityChanged, "the target is down")),
         }
     }
 
@@ -200,7 +200,7 @@ impl Realservers {
         let describe = |(ServiceChange { service, after, .. }, before): (&ServiceChange, &ServiceHealth)| {
             let duration = after.since.saturating_duration_since(before.since);
             let what = format!(
-                "{}: {}; it was {} for {}",
+                "the state is now {}: {} (it was {} for {})",
                 after.state.into_str(),
                 after.reason,
                 before.state.into_str(),
@@ -208,7 +208,7 @@ impl Realservers {
             );
             (service.to_string(), what)
         };
-        self.events.record_all(Kind::ServiceChanged, changes, describe, "not listed", cause);
+        self.events.record_all(Kind::ServiceChanged, changes, describe, cause);
     }
 }
 
@@ -222,9 +222,9 @@ fn former_health_clause(change: &HealthChange<Key>, since: Option<Instant>) -> S
     };
     let has_replica_failed = change.from == change.to;
     if has_replica_failed {
-        return "; it had another role".to_owned();
+        return " (former state: another role)".to_owned();
     }
-    format!("; it was {former_health} for {}", span(since.elapsed().as_secs()))
+    format!(" (former state: {former_health} for {})", span(since.elapsed().as_secs()))
 }
 
 /// What a change of a realserver's health did to the IPVS table.
@@ -233,12 +233,20 @@ fn effect(before: Option<&MemberState>, after: Option<&MemberState>) -> &'static
     let serves = |state| matches!(entry(state), Some(TableEntry::Serving { .. }));
     match after {
         Some(MemberState { reason: Reason::NoPathWorks, .. }) => {
-            "kept until another one passes through the vip"
+            "the realserver stays in service until another one passes through the VIP"
         }
-        Some(MemberState { status: Status::Held, .. }) => "kept, because too few others serve",
-        Some(MemberState { entry: TableEntry::Absent, .. }) if serves(before) => "removed",
-        Some(MemberState { entry: TableEntry::Quiesced, .. }) if serves(before) => "gets no new clients",
-        Some(MemberState { entry: TableEntry::Serving { .. }, .. }) if !serves(before) => "gets connections",
-        _ => "table unchanged",
+        Some(MemberState { status: Status::Held, .. }) => {
+            "the realserver stays in service, because too few others serve"
+        }
+        Some(MemberState { entry: TableEntry::Absent, .. }) if serves(before) => {
+            "lvsd removed the realserver"
+        }
+        Some(MemberState { entry: TableEntry::Quiesced, .. }) if serves(before) => {
+            "the realserver gets no new clients"
+        }
+        Some(MemberState { entry: TableEntry::Serving { .. }, .. }) if !serves(before) => {
+            "the realserver gets connections"
+        }
+        _ => "the IPVS table is unchanged",
     }
 }

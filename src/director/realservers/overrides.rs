@@ -126,11 +126,14 @@ impl Realservers {
 
         let describe = |(service, realserver, after): (&VirtualService, &Realserver, InForce<'_>)| {
             let clauses: Vec<_> = after.state.iter().chain(&after.weight).map(ToString::to_string).collect();
-            let what =
-                if clauses.is_empty() { "no override any more".to_owned() } else { clauses.join("; ") };
+            let what = if clauses.is_empty() {
+                "it has no override any more, so its checks decide whether it serves".to_owned()
+            } else {
+                format!("it was {}", clauses.join(", and "))
+            };
             (Object::Member(service.name.to_string(), realserver.name.to_string()), what)
         };
-        self.events.record_all(Kind::OverrideChanged, changes, describe, "not listed", Cause::Operator);
+        self.events.record_all(Kind::OverrideChanged, changes, describe, Cause::Operator);
 
         if !services.is_empty() {
             let changes =

@@ -69,15 +69,20 @@ impl Realservers {
             };
             match (formerly_broken_vip, change.findings.path) {
                 (None, Some(PathHealth::Broken { vip, .. })) => {
-                    broken.push((change, format!("passes its checks, but does not answer via {}", vip.ip())));
+                    broken.push((
+                        change,
+                        format!("the realserver passes its checks, but does not answer via {}", vip.ip()),
+                    ));
                 }
-                (Some(vip), Some(PathHealth::Works)) => restored.push((change, format!("answers via {vip}"))),
+                (Some(vip), Some(PathHealth::Works)) => {
+                    restored.push((change, format!("the realserver answers via {vip} again")))
+                }
                 _ => {}
             }
         }
 
         let describe = |(change, what): (&HealthChange<Key>, String)| (change.key.object(), what);
-        self.events.record_all(Kind::PathBroken, broken, describe, "not listed", Cause::Check);
-        self.events.record_all(Kind::PathRestored, restored, describe, "not listed", Cause::Check);
+        self.events.record_all(Kind::PathBroken, broken, describe, Cause::Check);
+        self.events.record_all(Kind::PathRestored, restored, describe, Cause::Check);
     }
 }

@@ -117,7 +117,11 @@ async fn a_failed_realserver_is_removed_until_it_recovers() {
     set_health(&mut director, 2, Health::Down);
     assert_eq!(machine.table(), [(1, 1), (3, 5)]);
     let events = machine.events(Kind::RealserverDown);
-    assert_eq!(events, ["web/10.0.0.2: L4CON connection refused after 2 ms (3 failures in a row); removed"]);
+    assert_eq!(
+        events,
+        ["web/10.0.0.2: the check returned L4CON connection refused after 2 ms (3 failures in a row); lvsd \
+          removed the realserver"]
+    );
     set_health(&mut director, 2, Health::Up);
     assert_eq!(machine.table(), [(1, 1), (2, 1), (3, 5)]);
 }

@@ -33,7 +33,7 @@ async fn a_source_that_grows_too_large_changes_nothing_and_blocks_nothing() {
     let source = |name| Source::File(machine.directory.path().join(name));
     let mut director = machine.start_with(&text).await.unwrap();
     director.use_lookup((source("large"), Ok(found(2)))).await;
-    let table = [(Ok(found(10_000)), "the limit is 1000000"), (Err(Error::TooMany), "the limit of 10000 ")];
+    let table = [(Ok(found(10_000)), "the limit is 1000000"), (Err(Error::TooMany), "the limit of 10000;")];
     for (small, (result, limit)) in (1..).zip(table) {
         director.use_lookup((source("large"), result)).await;
         director.use_lookup((source("small"), Ok(found(small)))).await;

@@ -197,7 +197,7 @@ async fn a_pending_command_warns_about_the_last_realserver() {
         result: Ok(Confirmation { late: vec!["b".into()], ..Confirmation::default() }),
     });
     let Overridden { done, message, warnings } = answer.await.unwrap().unwrap();
-    assert!(!done && message.contains("accepted, but not completed"), "{message}");
+    assert!(!done && message.contains("accepted, but is not complete"), "{message}");
     assert!(warnings.concat().contains("s1 has no working realserver left"), "{warnings:?}");
 }
 

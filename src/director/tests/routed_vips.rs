@@ -49,6 +49,6 @@ async fn the_status_shows_whether_a_vip_is_advertised() {
             "no director that advertises it can serve it, so clients are refused at once"
         )
     );
-    let expected = "vip anycast: no director that advertises it has a realserver for it";
+    let expected = "vip anycast: no director that advertises the VIP has a working realserver for it";
     assert!(problems.iter().any(|problem| problem.starts_with(expected)), "{problems:?}");
 }

@@ -78,13 +78,15 @@ pub(super) fn draft(
     for address in present.iter().filter(is_vip) {
         if !address.is_in(&state.addresses) {
             warnings.push(format!(
-                "{address} was not added by lvsd, but will move between the directors. Take it out of this machine's network configuration."
+                "{address} was not added by lvsd, but will move between the directors. Remove it from \
+                 this machine's network configuration."
             ));
         }
     }
     if let Some(cause) = unenforced_leases(config, &mut interfaces)? {
         warnings.push(format!(
-            "The kernel cannot enforce leases: {cause}. VIPs will be missing for a moment, now and at each start of lvsd."
+            "The kernel cannot enforce leases: {cause}. To rule out two owners, lvsd removes the VIPs \
+             for a moment, now and at each start of lvsd."
         ));
     }
 
@@ -100,7 +102,8 @@ fn check_standalone(founder: &Founder, config: &Config) -> anyhow::Result<()> {
     if let Some(cluster) = &config.cluster {
         ensure!(
             cluster.nodes.len() > 1 || !founder.has_lost_key(config),
-            "{node} has a cluster already, but has lost its node key or its pins; `lvsd cluster recover` repairs that"
+            "{node} has a cluster already, but has lost its own key or its list of trusted keys; \
+             `lvsd cluster recover` repairs that"
         );
         bail!(
             "{node} is a member of the cluster {} already; `lvsd cluster token` adds a machine",
@@ -124,7 +127,8 @@ pub(super) fn check_repetition(command: &Founding, cluster: &Cluster) -> anyhow:
     let has_name = name.as_ref().is_none_or(|name| name == cluster.name.as_str());
     ensure!(
         has_name && (links.is_empty() || cluster.nodes.iter().all(|node| node.links == *links)),
-        "the cluster {} exists already, with another name or other links; to begin again, take [cluster] out of the file and restart lvsd",
+        "the cluster {} exists already, with another name or other links; to begin again, remove \
+         [cluster] from the file and restart lvsd",
         cluster.name
     );
     Ok(())

@@ -36,8 +36,8 @@ pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -
     ClusterSettings::new(&founder.parse(&text)?, node)?;
 
     let mut warnings = vec![format!(
-        "{node} will be the only member, and will take all VIPs. Overrides stay. Standbys, moves, bans, and changes that have not reached \
-         {node} are lost."
+        "{node} will be the only member, and will take all VIPs. Overrides stay. Standby settings, \
+         moves, bans, and changes that have not reached {node} are lost."
     )];
     if !silent.is_empty() {
         warnings.push(format!(

@@ -85,7 +85,7 @@ impl Members<'_> {
     /// The entry that the file needs for a new member beside the `staying` members. `None` if the file has that entry.
     fn entry_for(&self, new: &NewMember, staying: &[config::Node]) -> anyhow::Result<Option<config::Node>> {
         let name = Name::new(&new.name.to_ascii_lowercase())
-            .context("the name of the node is no host name; use --node")?;
+            .context("the name of the node is not a host name; use --node")?;
         let voters = self.peers.proposer.committed().cib().voters.clone();
         for member in staying {
             let is_same = member.name == name

@@ -22,7 +22,7 @@ pub async fn convert(rollout: &Rollout, user: Option<String>) -> anyhow::Result<
         ensure!(members.is_heard(node), "{} is not heard; start that node first", node.name);
         ensure!(
             node.key.is_some(),
-            "the key of {} is not pinned here; run `lvsd allow-apply` on all nodes",
+            "this node does not trust the public key of {} yet; run `lvsd allow-apply` on all nodes",
             node.name
         );
     }

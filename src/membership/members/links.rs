@@ -61,7 +61,7 @@ pub async fn change_links(
         let result = if nodes.len() > 1 {
             "works: all nodes hear each other there"
         } else {
-            "has no other node to hear yet"
+            "is set up; this is the only node, so it is not tested"
         };
         lines.push(format!("link {} {result}", link + 1));
     }
@@ -124,7 +124,7 @@ impl Members<'_> {
         let listed = nodes_of(&self.text).await.unwrap_or_default();
         ensure!(
             listed.iter().any(|node| node.key.is_some()),
-            "this cluster is from copied files; run `lvsd cluster convert` first"
+            "this cluster was set up by copying files; run `lvsd cluster convert` first"
         );
         Ok(())
     }
@@ -141,7 +141,8 @@ impl Members<'_> {
         let address = page.listen.ip();
         ensure!(
             owner(&self.nodes, address).is_none() || owner(nodes, address).is_some(),
-            "the status page listens at {address}, which would be no link any more; apply a file with another `listen` in [status] first"
+            "the status page listens at {address}, which would no longer be a heartbeat link; apply a \
+             file with another `listen` in [status] first"
         );
         Ok(())
     }

@@ -176,8 +176,8 @@ impl Members<'_> {
         self.mark_retiring(leaver.id).await?;
         ensure!(
             self.await_retirement(|view| has_retired(view, leaver)).await,
-            "{} still has its vote or a vip; `lvsd status` shows which nodes are not ready. If another voter is dead, start that \
-             voter or let another node join",
+            "{} still has its vote or a VIP; `lvsd status` shows which nodes are not ready. If another \
+             voter is dead, start that voter or let another node join",
             leaver.name
         );
 
@@ -239,7 +239,8 @@ fn check_vips(report: &Arc<ClusterReport>, leaver: &config::Node) -> anyhow::Res
         });
         ensure!(
             has_successor,
-            "no other director is ready for the vip {}; `lvsd status` shows why. To remove {1} nevertheless, run `lvsd node standby {operand}` first",
+            "no other director is ready for the VIP {}; `lvsd status` shows why. To remove {1} \
+             nevertheless, run `lvsd node standby {operand}` first",
             vip.vip,
             leaver.name,
             operand = operand(&leaver.name)
@@ -265,7 +266,8 @@ fn check_routed_vips(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
     };
     ensure!(
         of_leaver.into_iter().all(is_served_elsewhere),
-        "no other director serves a routed vip as well as {0}; `lvsd status` shows why. To remove {0} nevertheless, run `lvsd node standby {operand}` first",
+        "no other director serves a routed VIP as well as {0}; `lvsd status` shows why. To remove {0} \
+         nevertheless, run `lvsd node standby {operand}` first",
         leaver.name,
         operand = operand(&leaver.name)
     );
@@ -275,7 +277,7 @@ fn check_routed_vips(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
 fn check_reservations(view: &View, name: &str) -> anyhow::Result<()> {
     let reservations = &view.latest_document().cib().reservations;
     if let Some((vip, _)) = reservations.iter().find(|(_, reservation)| reservation.node == name) {
-        bail!("only {name} may own the vip {vip}; run `lvsd vip manage {}` first", operand(&vip));
+        bail!("only {name} may own the VIP {vip}; run `lvsd vip manage {}` first", operand(&vip));
     }
     Ok(())
 }
@@ -331,9 +333,10 @@ fn check_spare(view: &View, leaver: MemberId, force: bool) -> anyhow::Result<()>
     let leaves_two = voters.len() == 3 && voters.contains(&leaver) && view.spares.is_empty();
     ensure!(
         !leaves_two || force || is_retiring(view, leaver),
-        "only two voters would remain, and without tie_break the failure of either stops all vips; \
-         let another node join first (`lvsd cluster token`) and wait until it reaches all voters, or use --force. \
-         `lvsd cluster replace NODE` needs neither if the node is stopped, or has lost the key that the file lists"
+        "only two voters would remain, and without tie_break the failure of either stops all VIPs; let \
+         another node join first (`lvsd cluster token`) and wait until it reaches all voters, or use \
+         --force. `lvsd cluster replace NODE` needs neither if the node is stopped, or has lost the key \
+         that the file lists"
     );
     Ok(())
 }

@@ -51,7 +51,8 @@ pub async fn retire_for_successor(
     let level = members.peers.report.borrow().view.format_level;
     ensure!(
         level.has(Feature::Vacancies),
-        "a node has an earlier release, which knows no successors; upgrade all nodes first, or use `lvsd cluster remove` and a new join"
+        "a node has an earlier release, which does not support this command; upgrade all nodes first, or \
+         use `lvsd cluster remove` and a new join"
     );
 
     let calls = rollout.calls().context("there is no cluster")?;
@@ -85,8 +86,9 @@ impl Members<'_> {
             let has_lost_key = self.is_heard(other) && calls.has_lost_key(other.name.as_str()).await;
             ensure!(
                 !has_lost_key,
-                "{0} has lost its node key, and cannot accept the change; stop lvsd on {0}, and repeat this command. If that leaves no \
-                 majority, the vips stop until you run `lvsd cluster recover` here",
+                "{0} has lost its node key, and cannot accept the change; stop lvsd on {0}, and repeat \
+                 this command. If that leaves no majority, the VIPs stop until you run \
+                 `lvsd cluster recover` here",
                 other.name
             );
         }

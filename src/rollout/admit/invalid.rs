@@ -19,14 +19,14 @@ use crate::rollout::storage::Storage;
 /// Why no stored version stands in for an invalid file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoStandIn {
-    #[error("this node is no member of a joined cluster")]
+    #[error("this node is not a member of a joined cluster")]
     NoMember,
     #[error(
         "A member can start with its stored version in place of an invalid file. To allow that in future, correct the file, start lvsd, \
          and apply a file with `start_with_stored_version = true` in [cluster]"
     )]
     NotAllowed,
-    #[error("The stored version cannot stand in, although it has `start_with_stored_version`: {0:#}")]
+    #[error("lvsd cannot use the stored version instead, although it has `start_with_stored_version`: {0:#}")]
     Unusable(anyhow::Error),
 }
 

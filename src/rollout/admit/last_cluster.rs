@@ -123,7 +123,10 @@ impl LastCluster {
             && self.standing.has_served_alone
             && let Err(error) = record_joined_file(&self.state_directory, &self.text)
         {
-            tracing::warn!("this director may not follow the versions that it has missed: {error:#}");
+            tracing::warn!(
+                "this director might not catch up with the changes of the configuration that it has \
+                 missed: {error:#}"
+            );
         }
         Ok(stored)
     }

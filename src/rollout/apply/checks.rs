@@ -63,13 +63,12 @@ impl Proposal<'_> {
                  the version, or use --supersede"
             ),
             Some(Obstacle::NothingToSupersede) => {
-                bail!(
-                    "a running director has version {version}; read `lvsd history`, and leave --supersede out"
-                )
+                bail!("a running director has version {version}; read `lvsd history`, and omit --supersede")
             }
             Some(Obstacle::NoWayBack) => {
                 bail!(
-                    "lvsd could not return to version {version}, which no running director has; leave --confirm out"
+                    "lvsd could not return to version {version}, which no running director has; omit \
+                     --confirm"
                 )
             }
         }
@@ -164,9 +163,9 @@ impl Proposal<'_> {
 /// Why a node below format level 5 would refuse a file.
 fn refusals_below_level_5(config: &Config) -> BTreeSet<String> {
     let keys = config.vips.iter().flat_map(|vip| &vip.new_keys);
-    let mut reasons: BTreeSet<_> = keys.map(|key| format!("does not know `{key}` of a vip")).collect();
+    let mut reasons: BTreeSet<_> = keys.map(|key| format!("does not know `{key}` of a VIP")).collect();
     if config.routed_vips.iter().any(|vip| vip.redundancy_timeout.is_some()) {
-        reasons.insert("does not know `redundancy_timeout` of a vip".to_owned());
+        reasons.insert("does not know `redundancy_timeout` of a VIP".to_owned());
     }
     if config.services.iter().any(VirtualService::has_separate_source) {
         reasons.insert("accepts only a service's own addresses in `source_addresses`".to_owned());

@@ -30,7 +30,10 @@ impl StatusReporter {
         if revision.author.origin == Origin::Revert && self.reported_version != Some(revision.version) {
             self.reported_version = Some(revision.version);
             let why = revision.author.comment.as_deref().unwrap_or_default();
-            let what = format!("version {} returns to the former file: {why}", revision.version);
+            let what = format!(
+                "lvsd has returned to the former configuration as version {}: {why}",
+                revision.version
+            );
             context.record_event(Kind::Refused, what, Cause::Reload);
         }
 
@@ -55,19 +58,27 @@ fn problem(revision: &Revision, stage: &Stage) -> Option<RolloutProblem> {
     let version = revision.version;
     match stage {
         Stage::Edited => Some(RolloutProblem {
-            what: format!("version {version} is not active, since this node's file was edited by hand"),
+            what: format!(
+                "version {version} of the configuration is not active, because this node's file was \
+                 edited by hand"
+            ),
             command: "lvsd apply --overwrite FILE".to_owned(),
         }),
         Stage::Stuck(why) => Some(RolloutProblem {
-            what: format!("version {version} is not complete on this node: {why}"),
+            what: format!(
+                "this node has not finished switching to version {version} of the configuration: {why}"
+            ),
             command: "lvsd history".to_owned(),
         }),
         Stage::Withdrawn => Some(RolloutProblem {
-            what: format!("version {version} was undone on this node, but not yet by the cluster"),
+            what: format!(
+                "this node has rolled back version {version} of the configuration, and waits for the \
+                 other nodes to do the same"
+            ),
             command: "lvsd history".to_owned(),
         }),
         _ if revision.confirm.is_some() => Some(RolloutProblem {
-            what: format!("version {version} will be undone unless it is confirmed"),
+            what: format!("lvsd will undo version {version} of the configuration unless you confirm it"),
             command: "lvsd confirm".to_owned(),
         }),
         _ => None,
@@ -95,11 +106,13 @@ fn missing_copy(context: &RolloutContext, version: u64) -> RolloutProblem {
     let absent = context.absent_directors().join(" or ");
     let what = if absent.is_empty() {
         format!(
-            "no director has version {version}, so this node serves its own file until that version is superseded"
+            "no director has version {version} of the configuration, so this node serves its own file \
+             until you supersede that version"
         )
     } else {
         format!(
-            "no running director has version {version}, so this node serves its own file; start {absent}, or else supersede that version"
+            "no running director has version {version} of the configuration, so this node serves its own \
+             file; start {absent}, or else supersede that version"
         )
     };
     RolloutProblem { what, command: "lvsd apply --supersede FILE".to_owned() }

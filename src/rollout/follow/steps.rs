@@ -43,8 +43,8 @@ impl Task {
         let is_stuck = matches!(self.context.state.progress().stage, Stage::Stuck(_));
         let is_refused = self.context.state.refused_file().is_some();
         if has_loaded && !is_stuck && !is_refused && self.on_disk != self.context.state.active() {
-            let what =
-                "was edited by hand, and stays; it is not active, but the next reload or start loads it";
+            let what = "the file was edited by hand, so lvsd has not replaced it; it is not active, but the \
+                        next reload or start loads it";
             self.context.record_event(Kind::Warned, what.to_owned(), Cause::Reload);
         }
     }

@@ -156,7 +156,7 @@ impl ClusterSnapshot<'_> {
         let yielded: Vec<_> = vip.addresses.iter().map(IpNet::addr).filter(is_yielded).collect();
         if mine && !yielded.is_empty() {
             reason =
-                format!("{reason}; a director with another file has {} in another vip", listed(&yielded, 3));
+                format!("{reason}; a director with another file has {} in another VIP", listed(&yielded, 3));
         }
 
         Vip {
@@ -360,6 +360,7 @@ impl ClusterSnapshot<'_> {
     }
 
     /// Why the other nodes cannot take over a VIP from its owner.
+    /// These texts are released, as values of a label of `lvsd_takeover_blockers`.
     fn obstacles(&self, vip: &config::Vip, owner: Option<NodeId>) -> BTreeMap<String, String> {
         // The prediction for a follower excludes all nodes but the next owner of its leader, although others could take the group over.
         let deciding_vip = match &vip.with {

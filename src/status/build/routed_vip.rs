@@ -120,7 +120,7 @@ fn candidates(
 fn reason(candidate: &Candidate, all: &[Candidate], services: usize) -> String {
     let Some(report) = candidate.report else {
         return if candidate.state.is_heard() {
-            "its file lacks this routed vip, or its lvsd is too old for it".to_owned()
+            "its file lacks this routed VIP, or its lvsd is too old for it".to_owned()
         } else {
             "is not heard".to_owned()
         };

@@ -227,7 +227,7 @@ impl Snapshot<'_> {
                 format_compact!("{} at {}", server.name(), self.address(id)),
                 "the service has other addresses or ports now",
             ),
-            None => (server.name().into(), "deleted from the file"),
+            None => (server.name().into(), "deleted from the configuration"),
         };
         let table = &self.kernel.table;
         let (endpoint, destination) = entries
@@ -291,7 +291,7 @@ impl Snapshot<'_> {
         let entry = self.kernel.table.get(ids.first()?)?;
         Some(status::Service {
             forward: realserver.forward.to_string(),
-            reason: "deleted from the file; gets no new clients".to_owned(),
+            reason: "deleted from the configuration; gets no new clients".to_owned(),
             realservers: vec![realserver],
             ..self.addresses_and_counters(name, &ids, &entry.service)
         })
@@ -319,7 +319,7 @@ impl Snapshot<'_> {
         let is_up = matches!(state, RealserverState::Up | RealserverState::Failing);
         let path_remark = match &path {
             Some(path) if is_up && !path.works => Some(format_compact!(
-                "through the vip, it fails with {} {}",
+                "through the VIP, it fails with {} {}",
                 path.check.code,
                 path.check.detail
             )),

@@ -27,7 +27,8 @@ impl Snapshot<'_> {
 
         if let Some(since) = latest {
             service.reason = format!(
-                "refuses new clients at {}: all serving realservers have reached upper_threshold",
+                "the service refuses new clients at {}, because all serving realservers have reached \
+                 upper_threshold",
                 refusing.join(", ")
             );
             service.since = self.timestamp(since);

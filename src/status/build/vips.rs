@@ -47,13 +47,13 @@ impl Snapshot<'_> {
         let mine = vip.addresses.iter().all(holds);
         let has_interface = self.kernel.links.contains_key(&vip.interface);
         let reason = if !has_interface && vip.interface.is_auto() {
-            "no interface has an address in its network".to_owned()
+            "no interface has an address in the VIP's network".to_owned()
         } else if !has_interface {
             format!("this machine has no interface {}", vip.interface)
         } else if mine {
             "this director is standalone".to_owned()
         } else {
-            "an address is missing".to_owned()
+            "an address of the VIP is missing".to_owned()
         };
         Vip {
             name: vip.name.to_string(),

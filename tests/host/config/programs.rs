@@ -67,7 +67,7 @@ realservers = ["192.0.2.10"]
             return "copy the program to a directory that only root can change, for example /usr/local/lib/lvsd"
                 .to_owned();
         }
-        format!("chmod go-w {}", config::text::shell_word(&path.to_string_lossy()))
+        format!("run `chmod go-w {}`", config::text::shell_word(&path.to_string_lossy()))
     }
 }
 

@@ -52,7 +52,7 @@ fn a_wrong_list_is_an_error_and_a_missing_or_empty_list_a_warning() {
             "list:2: \"192.0.2.2211\" is not an address\n    help: ",
             false,
         ),
-        ("list", b"# none\n", "list: it has no realservers", true),
+        ("list", b"# none\n", "list: the file lists no realservers", true),
         ("other", b"", "list: No such file or directory", true),
     ];
     for (name, list, message, is_warning) in table {
@@ -64,7 +64,7 @@ fn a_wrong_list_is_an_error_and_a_missing_or_empty_list_a_warning() {
 #[test]
 fn messages_name_the_cause_of_usual_mistakes() {
     let table = [
-        ("fallback = 192.0.2.30", "then it stands in quotes: \"192.0.2.30\""),
+        ("fallback = 192.0.2.30", "put text in quotes, as in \"192.0.2.30\""),
         ("source_nat = True", "help: write true"),
         ("source_nat = off", "help: write false"),
         ("scheduler = \u{201c}rr\u{201d}", "typographic quotes"),
@@ -72,14 +72,17 @@ fn messages_name_the_cause_of_usual_mistakes() {
         ("fallback = \"web9\"", "a fallback needs an address"),
         ("lb_algo = \"rr\"", "lvsd has `scheduler` for this"),
         ("interval = \"1s\"", "it belongs to a monitor"),
-        ("[[alert]]\nmail = \"a@example.com\"\nafter = \"3\"", "write after = 3 for so many failed checks"),
+        (
+            "[[alert]]\nmail = \"a@example.com\"\nafter = \"3\"",
+            "write after = 3 for a number of failed checks",
+        ),
         ("[status]\nlisten = \"::1:8694\"", "write \"[::1]:8694\""),
         (
             "[[pool]]\nname = \"p\"\nrealservers = [\"192.0.2.220-225\"]",
-            "\"192.0.2.220-225\" is not an address",
+            "\"192.0.2.220-225\" is not an IP address",
         ),
-        ("[[pool]]\nname = \"p\"\nrealservers = [\"192.0.2.22O\"]", "\"192.0.2.22O\" is not an address"),
-        ("min_serving = 50", "checks can remove none of them; did you mean \"50%\"?"),
+        ("[[pool]]\nname = \"p\"\nrealservers = [\"192.0.2.22O\"]", "\"192.0.2.22O\" is not an IP address"),
+        ("min_serving = 50", "checks can never remove one; did you mean \"50%\"?"),
     ];
     for (line, message) in table {
         let config = format!("{SERVICE}realservers = [\"192.0.2.10\", \"192.0.2.11\"]\n{line}\n");

@@ -66,8 +66,8 @@ fn each_event_is_reported_once_by_mail_webhook_and_program() {
             });
         }
     };
-    let is_dead = |index: usize| format!("node {}: is silent on all links", NAMES[index]);
-    let is_back = |index: usize| format!("node {}: restarted", NAMES[index]);
+    let is_dead = |index: usize| format!("node {}: the node counts as dead", NAMES[index]);
+    let is_back = |index: usize| format!("node {}: the node has restarted", NAMES[index]);
     let wait_until_settled = |cluster: &ThreeDirectors| {
         until("all directors are online", || {
             (0..3).all(|index| {
@@ -85,13 +85,13 @@ fn each_event_is_reported_once_by_mail_webhook_and_program() {
     cluster.nodes[2].run(["ipvsadm", "-C"]);
     until_reported(vec![
         format!("{}/lvsd.toml: ", NAMES[1]),
-        "http (tcp 192.168.71.205:80): was missing".to_owned(),
+        "http (tcp 192.168.71.205:80): the service was missing".to_owned(),
     ]);
     assert!(cluster.directors[1].reload(&good).status.success());
 
     let owner = cluster.owners()[0];
     cluster.stop(owner, Signal::SIGKILL);
-    until_reported(vec![is_dead(owner), format!("vip web: moved from {} to ", NAMES[owner])]);
+    until_reported(vec![is_dead(owner), format!("vip web: the VIP moved from {} to ", NAMES[owner])]);
     cluster.start_again(owner);
     until_reported(vec![is_back(owner)]);
 
@@ -103,14 +103,19 @@ fn each_event_is_reported_once_by_mail_webhook_and_program() {
     }
     until_reported(others.iter().map(|index| is_dead(*index)).collect());
     until_reported(vec![
-        "cluster: no majority with a leader is heard".to_owned(),
-        format!("vip web: no majority renewed the lease of {} in time; released", NAMES[owner]),
+        "cluster: this node has lost the quorum, because it hears no majority with a leader; \
+         `lvsd status` names the silent nodes"
+            .to_owned(),
+        format!(
+            "vip web: {} has released the VIP, because no majority of the nodes renewed its lease in time",
+            NAMES[owner]
+        ),
     ]);
     for index in &others {
         cluster.start_again(*index);
     }
     until_reported(others.iter().map(|index| is_back(*index)).collect());
-    until_reported(vec!["cluster: a majority has a leader".to_owned()]);
+    until_reported(vec!["cluster: the cluster has a quorum".to_owned()]);
 
     wait_until_settled(&cluster);
     let sorted = |mut events: Vec<String>| {

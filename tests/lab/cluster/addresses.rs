@@ -147,7 +147,7 @@ fn removed_addresses_are_restored_and_added_ones_removed() {
         events.iter().any(|event| event.kind == "drift_repaired" && event.what.contains(what))
     };
     until("both repairs are reported", || {
-        reported(0, "removed it; restored") && reported(1, "does not own it")
+        reported(0, "removed the address, so lvsd restored it") && reported(1, "does not own its VIP")
     });
 }
 
@@ -165,7 +165,7 @@ fn a_reload_adds_an_address_once_it_is_free() {
     };
     reload(&three_directors::VIPS.replace("205/24\"", "205/24\", \"192.168.71.206/24\""));
     until("the conflict with the station is reported", || {
-        cluster.has_event(0, "vip_conflict", "added as soon as it is free")
+        cluster.has_event(0, "vip_conflict", "lvsd adds it as soon as it is free")
     });
     assert_eq!((cluster.owners(), cluster.has_address(0, "192.168.71.206")), (vec![0], false));
     cluster.station.run(["ip", "address", "del", "192.168.71.206/24", "dev", "eth0"]);
@@ -241,7 +241,11 @@ fn the_owner_reports_a_host_that_has_the_address_without_announcing_it() {
         cluster.station.add_address("eth0", net);
     }
     until("the status shows both conflicts", || cluster.status(0).vips[0].conflicts.len() == 2);
-    assert!(cluster.has_event(0, "vip_conflict", "uses this address, too; announced again"));
+    assert!(cluster.has_event(
+        0,
+        "vip_conflict",
+        "uses this address too, so lvsd announced it again; remove the address from that host"
+    ));
     for net in nets {
         cluster.station.run(["ip", "address", "delete", net, "dev", "eth0"]);
     }

@@ -208,7 +208,7 @@ fn nodes_agree_after_simultaneous_changes_an_absence_and_reloads() {
     cluster.start_again(2);
     until("the director is not ready with its old file", || {
         cluster.status(0).vips[0].obstacles.contains_key(NAMES[2])
-            && cluster.status(2).problems.iter().any(|it| it.what.contains("is not complete on this node"))
+            && cluster.status(2).problems.iter().any(|it| it.what.contains("has not finished switching"))
     });
     accept_all(&cluster.nodes[2]);
     until_used(&cluster, &ALL, "wlc");

@@ -96,7 +96,11 @@ fn a_release_ends_the_request_and_a_late_call_is_corrected() {
     provider.set("down", "");
     provider.remove("slow-202");
     throughout(Duration::from_secs(6), "nothing changes", || cluster.has_vip(0) && provider.routes_to(0));
-    assert!(cluster.has_event(0, "vip_program_failed", "`verify` has no answer"));
+    assert!(cluster.has_event(
+        0,
+        "vip_program_failed",
+        "`verify` could not tell where the address is assigned"
+    ));
 
     provider.remove("down");
     provider.set("assigned", "202\n");

@@ -95,7 +95,7 @@ fn race(cluster: &ThreeDirectors, id: &str) -> bool {
     let (winner, loser) = (done[0], 1 - done[0]);
     assert!(has(&after, &ids[winner]) && !has(&after, &ids[loser]), "{outcomes:?}\n{after}");
     let why = &outcomes[loser].message;
-    let concurrent = why.contains("another change was committed first: the document is");
+    let concurrent = why.contains("another change was committed first, so version");
     assert!(concurrent || why.contains("is based on version"), "{why}");
     // The message names the change of the first writer.
     assert!(!concurrent || why.contains(&ids[winner]), "{why}");
@@ -127,8 +127,7 @@ fn changes_are_atomic_and_concurrent_writers_conflict() {
         assert!(there || body(&after) == body(&base), "{after}");
         let Some(Replaced { done, message, .. }) = answer else { continue };
         assert!(!done || there, "the answer was that it is done: {message}");
-        let denied =
-            message.contains("nothing was changed") || message.contains("does not contain your change");
+        let denied = message.contains("nothing was changed") || message.contains("lacks your change");
         assert!(!denied || !there, "the answer was that it is not: {message}");
     }
     assert!(interrupted >= 3, "of {DC_KILLS:?}, {interrupted} DCs died before the writer was answered");

@@ -125,7 +125,7 @@ fn concurrent_changes_are_merged_and_a_minority_cannot_write() {
     until("the isolated director has no quorum", || !cluster.status(0).cluster.expect("a cluster").quorate);
     assert_eq!(cib(&cluster, 0).digest, agreed.digest, "the isolated director must still read the document");
     let (done, message) = try_command(&cluster, 0, ["node", "online", NAMES[1]]);
-    assert!(!done && message.contains("no majority"), "{message}");
+    assert!(!done && message.contains("no quorum"), "{message}");
     cluster.until_dc(&[1, 2]);
     cluster.run(2, ["node", "online", NAMES[1]]);
     let changed = until_all_agree(&cluster, &[1, 2]);

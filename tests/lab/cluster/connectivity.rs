@@ -41,7 +41,7 @@ fn until_all_reach(cluster: &ThreeDirectors, reach: Connectivity) {
 fn until_moved(cluster: &ThreeDirectors, before: usize) -> usize {
     until("another director has the VIP", || matches!(cluster.owners()[..], [owner] if owner != before));
     let owner = cluster.owners()[0];
-    let why = format!("moved from {} to {}: {0} has less connectivity", NAMES[before], NAMES[owner]);
+    let why = format!("moved from {} to {}, because {0} has worse connectivity", NAMES[before], NAMES[owner]);
     until(&why, || cluster.has_event(owner, "vip_moved", &why));
     assert!(!cluster.has_event(before, "vip_fault", ""), "{:?}", cluster.directors[before].events());
     assert!(!cluster.has_event(before, "lease_expired", ""), "{:?}", cluster.directors[before].events());

@@ -20,7 +20,7 @@ fn the_daemon_exits_when_its_cluster_thread_fails() {
     assert!(!cluster.has_vip(0), "{} kept the vip", NAMES[0]);
     let log = cluster.directors[0].log();
     assert!(
-        log.contains("the cluster thread ended, so this director releases all vips and exits: wait"),
+        log.contains("the cluster thread ended, so this director releases all VIPs and exits: cannot wait"),
         "{log}"
     );
     until("another director has the VIP", || cluster.has_vip(1) || cluster.has_vip(2));

@@ -72,7 +72,7 @@ fn the_vip_follows_a_promotion_of_postgresql_and_avoids_the_former_primary() {
         &cluster,
         2,
         "status",
-        "postgresql 127.0.0.1:5432 finds a primary on litsha21 and litsha22",
+        "postgresql 127.0.0.1:5432 finds several primaries, on litsha21 and litsha22",
     );
     throughout(Duration::from_secs(3), "the VIP stays on the new primary", || cluster.owners() == [1]);
     assert!(succeeds(VIP, "INSERT INTO orders VALUES (1)"));

@@ -71,13 +71,16 @@ fn a_majority_with_full_disks_accepts_no_changes() {
         [dc, other].iter().all(|index| cib(&cluster, *index).version != before.version)
     });
     until("the director reports its full disk", || {
-        has_problem(&cluster, full, "cannot be written") && has_problem(&cluster, full, "No space left")
+        has_problem(&cluster, full, "cannot write the cluster's state")
+            && has_problem(&cluster, full, "No space left")
     });
     let events = cluster.directors[full].events();
     let mut errors = events.iter().filter(|event| event.kind == "state_error" && event.object == "cib");
     assert!(errors.any(|event| event.what.contains("No space left on device")), "{events:?}");
     until("the others report the outdated document", || {
-        [dc, other].iter().all(|index| has_problem(&cluster, *index, "its document is"))
+        [dc, other]
+            .iter()
+            .all(|index| has_problem(&cluster, *index, "of the cluster document, which differs"))
     });
     assert_eq!(cib(&cluster, full).digest, before.digest);
     let changed = cib(&cluster, dc);
@@ -107,7 +110,9 @@ fn a_majority_with_full_disks_accepts_no_changes() {
         all.iter().all(|digest| *digest == all[0])
     });
     let is_healthy = |index| {
-        !["its document is", "cannot be written"].iter().any(|what| has_problem(&cluster, index, what))
+        !["of the cluster document, which differs", "cannot write the cluster's state"]
+            .iter()
+            .any(|what| has_problem(&cluster, index, what))
     };
     until("no problem is left", || (0..3).all(is_healthy));
 }

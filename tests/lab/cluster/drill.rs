@@ -169,7 +169,7 @@ fn a_drill_that_would_hurt_moves_nothing() {
         ("mail", "the file has: web"),
         ("web litsha21", "on litsha21 already"),
         ("web nobody", "litsha22"),
-        ("web --to 192.168.71.1:80", "no address of vip web"),
+        ("web --to 192.168.71.1:80", "not an address of vip web"),
         ("web --to 192.168.71.205:9", "even without a move"),
     ] {
         assert_refused(&cluster, arguments, reason);

@@ -50,7 +50,7 @@ fn keeps_one_owner_without_heartbeats(gateway: &str) {
     let status = cluster.directors[1].expect_exit(2, "status");
     assert!(status.contains("The VIP web is on ") && !status.contains("One more failure"), "{status}");
     let refusal = cluster.directors[0].expect_exit(1, "vip unmanage web");
-    assert!(refusal.contains("would take the vip"), "{refusal}");
+    assert!(refusal.contains("would take the VIP"), "{refusal}");
 
     cluster.directors[0].signal(Signal::SIGSTOP);
     until_served_by(&cluster, 1);
@@ -84,7 +84,7 @@ fn a_lone_director_serves_while_the_gateway_answers() {
 
     cluster.router.eth(1).loss(100);
     until("the lease ends", || !cluster.has_vip(1));
-    until("the status says why", || has_problem(&cluster, 1, "does not answer this director"));
+    until("the status says why", || has_problem(&cluster, 1, "does not answer, so"));
     cluster.router.eth(1).restore();
     until_served_by(&cluster, 1);
     watcher.assert_one_owner();

@@ -206,7 +206,7 @@ fn the_synchronisation_of_ipvs_begins_with_the_first_service() {
     until("the standby has the copies", || established(&cluster, 1).len() >= 4);
     cluster.run(0, ["vip", "move", "web", NAMES[1]]);
     connections.assert_alive("the move");
-    assert!(!(0..2).any(|index| cluster.has_event(index, "sync_failed", "has closed")));
+    assert!(!(0..2).any(|index| cluster.has_event(index, "sync_failed", "closed the stream")));
     connections.stop().assert_no_failures();
 }
 

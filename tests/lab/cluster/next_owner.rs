@@ -142,7 +142,7 @@ fn a_realserver_that_has_missed_a_move_learns_its_gateway_when_it_returns() {
     cluster.until_dc(&[1, 2]);
     throughout(Duration::from_secs(11), "the announcements end", || cluster.has_vip(1));
     cluster.realservers[0].eth(0).restore();
-    until("the realserver is back", || cluster.has_event(1, "realserver_up", "it was down"));
+    until("the realserver is back", || cluster.has_event(1, "realserver_up", "former state: down"));
     assert_ne!(request(), request());
 }
 

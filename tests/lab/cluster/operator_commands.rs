@@ -65,7 +65,7 @@ fn operator_commands_move_vips_and_show_in_the_status() {
     cluster.cut_off(2);
     until("the silent node is reported", || {
         let seen = problems(&cluster.status(0));
-        seen == ["node litsha23: dead: silent on all links"]
+        seen == ["node litsha23: the node is dead: it is silent on all links"]
     });
     until("the isolated node has no quorum", || {
         let alone = cluster.status(2);

@@ -40,7 +40,7 @@ fn a_drain_survives_a_failover_restarts_and_the_loss_of_a_node() {
     cluster.start();
     cluster.until_settled();
     let message = realserver(&cluster, 2, "drain http rs1");
-    assert!(message.ends_with(" left; on all directors\n"), "{message}");
+    assert!(message.ends_with(" left; this applies on all directors\n"), "{message}");
     assert_drained(&cluster);
     let seen = &cluster.status(1).services[0].realservers[0];
     assert!(seen.reason.starts_with("drained by root on litsha23 at 20"), "{}", seen.reason);
@@ -63,7 +63,7 @@ fn a_drain_survives_a_failover_restarts_and_the_loss_of_a_node() {
     cluster.until_dc(&[1, 2]);
     realserver(&cluster, 1, "enable rs1");
     let message = realserver(&cluster, 1, "weight http rs1 7");
-    assert!(message.ends_with("on all directors; not yet confirmed by litsha21\n"), "{message}");
+    assert!(message.ends_with("on all directors; it is not yet confirmed by litsha21\n"), "{message}");
     cluster.start_again(0);
     until_weights(&cluster, [Some(7); 3]);
 }

@@ -37,7 +37,7 @@ fn a_director_with_a_different_file_is_the_last_choice() {
     cluster.until_owner(2);
     until("the new owner shows itself", || cluster.status(2).vips[0].owner.as_deref() == Some(NAMES[2]));
     for (index, node) in [(1, "node litsha23"), (2, "node litsha22")] {
-        let what = "its file differs from this director's";
+        let what = "its configuration file differs from this director's";
         let problems = cluster.status(index).problems;
         assert!(
             problems.iter().any(|problem| problem.object.to_string() == node && problem.what == what),
@@ -82,7 +82,7 @@ fn a_realserver_that_answers_arp_does_not_block_a_takeover() {
     cluster.cut_off(0);
     cluster.until_owner(1);
     until("the realserver is reported", || {
-        cluster.has_event(1, "vip_conflict", "is in use by the realserver at")
+        cluster.has_event(1, "vip_conflict", "although the realserver at")
     });
 }
 

@@ -220,7 +220,7 @@ fn a_stopping_owner_does_not_wait_for_the_count_of_a_dead_successor() {
     cluster.cut_off(1);
     let start = Instant::now();
     cluster.stop(0, Signal::SIGTERM);
-    assert!(cluster.directors[0].log().contains("its next owner has not confirmed in time"));
+    assert!(cluster.directors[0].log().contains("the next owner has not confirmed in time"));
     assert!(start.elapsed() < DEADTIME * 3 / 2, "{:?}", start.elapsed());
 }
 
@@ -264,7 +264,7 @@ fn a_slow_comparison_delays_resets_and_an_unfinished_one_is_reported() {
         result.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
     });
     assert!(stop.elapsed() > Duration::from_millis(4500), "{:?}", stop.elapsed());
-    assert!(cluster.has_event(1, "sync_failed", "were not compared"));
+    assert!(cluster.has_event(1, "sync_failed", "could not compare"));
 }
 
 pub(super) const VIP6: &str = "fd00:71::205";
@@ -632,20 +632,25 @@ fn a_vip_moves_although_its_connections_cannot_be_synchronised() {
     synced.cluster.until_owner(1);
     let problems = synced.cluster.status(0).problems;
     let is_explained = |problem: &Finding| {
-        problem.object.to_string() == "node litsha22" && problem.what.contains("it refuses TCP port 694")
+        problem.object.to_string() == "node litsha22"
+            && problem.what.contains("the node refuses TCP port 694")
     };
     assert!(problems.iter().any(is_explained), "{problems:?}");
 
     // The next owner has all connections, but does not answer any more.
     until("the connections are synchronised", || {
-        synced.cluster.has_event(2, "sync_complete", "this director has all its connections")
+        synced.cluster.has_event(
+            2,
+            "sync_complete",
+            "connection sync is complete: this director has copies of all connections of the node",
+        )
     });
     synced.cluster.run(0, ["vip", "move", "web", NAMES[0]]);
     synced.cluster.until_owner(0);
     drop_packets(&synced.cluster.nodes[2], "output", "tcp sport 694");
     drop_packets(&synced.cluster.nodes[2], "output", "tcp dport 694");
     until("the connections are not synchronised any more", || {
-        synced.cluster.has_event(2, "sync_failed", "it was silent")
+        synced.cluster.has_event(2, "sync_failed", "the node was silent")
     });
     let output = synced.cluster.directors[0].lvsd(["vip", "move", "web", NAMES[2]]);
     let text = String::from_utf8_lossy(&output.stdout);

@@ -144,7 +144,12 @@ fn a_required_monitor_holds_its_group_through_restarts_and_reloads_until_it_expi
     until("the pass has expired", || have_group(&cluster, &[]));
     assert!(!cluster.has_event(0, "vip_monitor_failed", "in a row"), "fewer than `fall` checks have failed");
     until("an event reports the expiry", || cluster.has_event(0, "vip_monitor_failed", "expired"));
-    until_printed(&cluster, 1, "status", "no owner: litsha21: the required monitor tcp 127.0.0.1:80 fails");
+    until_printed(
+        &cluster,
+        1,
+        "status",
+        "no owner: litsha21 cannot own it, because the required monitor tcp 127.0.0.1:80 fails",
+    );
     accept_all(&cluster.nodes[0]);
     until("the group has an owner again", || have_group(&cluster, &[0]));
 

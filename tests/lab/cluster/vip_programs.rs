@@ -98,7 +98,7 @@ fn a_program_that_on_acquire_starts_moves_the_vip_but_not_for_ever() {
     cluster.until_owner(1);
     let second = program(&cluster, 1, 80);
     until_printed(&cluster, 1, "status", "avoids litsha21");
-    assert!(cluster.has_event(0, "vip_monitor_failed", "which owns the vip"));
+    assert!(cluster.has_event(0, "vip_monitor_failed", "which owns the VIP"));
 
     drop(second);
     until_printed(&cluster, 1, "status", "fails on litsha21, litsha22");

@@ -59,7 +59,7 @@ fn routes_move_with_their_vips_and_are_repaired() {
         until(&format!("`{damage}` is repaired"), || entries(&cluster.nodes[0]).len() == 3);
         until_answered("205", 0);
     }
-    assert!(cluster.has_event(0, "drift_repaired", "lacked the route 0.0.0.0/0 via 192.168.71.1"));
+    assert!(cluster.has_event(0, "drift_repaired", "the route 0.0.0.0/0 via 192.168.71.1"));
 
     cluster.run(0, ["vip", "move", "web", NAMES[1]]);
     until_answered("205", 1);
@@ -108,7 +108,7 @@ fn routes_of_others_are_neither_replaced_nor_deleted() {
     // Three routes, three rules, and the foreign route with the same protocol number.
     throughout(Duration::from_secs(2), "the entries stay", || entries(node).len() == 7);
     let [conflict] = &problems()[..] else { panic!("{:?}", problems()) };
-    assert!(conflict.contains("10.1.0.0/16") && conflict.contains("another has its place"), "{conflict}");
+    assert!(conflict.contains("10.1.0.0/16") && conflict.contains("another one has its place"), "{conflict}");
     assert!(director.events().iter().all(|event| event.kind != "drift_repaired"));
 
     node.run("ip -6 route replace fd00:99::/64 via fe80::2 dev eth0".split(' '));

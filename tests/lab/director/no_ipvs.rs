@@ -152,7 +152,7 @@ fn a_witness_starts_without_privileges() {
     until("the witness shows its status", || {
         assert_eq!(daemon.try_wait().unwrap(), None, "lvsd ended");
         let status = lvsd(&[], &["status"]).output().unwrap();
-        String::from_utf8_lossy(&status.stdout).contains("no quorum: 1 of 3 nodes heard, 2 needed\n")
+        String::from_utf8_lossy(&status.stdout).contains("no quorum (1 of 3 nodes heard, 2 needed)\n")
     });
     assert!(lvsd(&[], &["release"]).status().unwrap().success());
     assert!(daemon.wait().unwrap().success());

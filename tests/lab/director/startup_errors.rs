@@ -47,14 +47,19 @@ fn unreadable_or_invalid_file() {
     assert_eq!(host.snapshot(), before);
 
     fs::create_dir(&file).unwrap();
-    assert_refused(&host, &director, &[], &["lvsd.toml", "Is a directory", "name a file in it"]);
+    assert_refused(&host, &director, &[], &["lvsd.toml", "Is a directory", "name a file, not a directory"]);
     fs::remove_dir(&file).unwrap();
 
     director.write(whole.trim_end().trim_end_matches(']'));
     assert_refused(&host, &director, &[], &["lvsd.toml:", "unclosed array", "help: "]);
 
     fs::write(&file, [b"name = '", &[0xff, 0xfe][..], b"'\n"].concat()).unwrap();
-    assert_refused(&host, &director, &[], &["lvsd.toml:1:9: this is not UTF-8", "save the file as UTF-8"]);
+    assert_refused(
+        &host,
+        &director,
+        &[],
+        &["lvsd.toml:1:9: the file is not valid UTF-8", "save the file as UTF-8"],
+    );
 
     director.write("");
     assert_refused(&host, &director, &[], &["nothing is configured", "add a [[vip]] and a [[service]]"]);

@@ -138,7 +138,7 @@ fn limits_of_the_probe_and_exposed_ports_are_no_findings() {
     case.run("lvsd reload");
     case.run(&case.names("packets_dropped", "at input"));
     case.host.topology.client.datagrams_to("192.168.71.205:80").request().unwrap();
-    assert!(case.shell.diagnosis().skipped.concat().contains("UDP is traced only up to IPVS"));
+    assert!(case.shell.diagnosis().skipped.concat().contains("lvsd traces UDP only up to IPVS"));
 }
 
 #[test]

@@ -97,8 +97,8 @@ fn a_drained_realserver_is_removed_after_its_last_connection() {
     assert_eq!(
         events,
         [
-            format!("drain_started {object}: no new connections for 192.168.73.102:80"),
-            format!("drain_ended {object}: removed: 192.168.73.102:80"),
+            format!("drain_started {object}: IPVS sends no new connections to 192.168.73.102:80"),
+            format!("drain_ended {object}: the drain has ended, so lvsd removed 192.168.73.102:80"),
         ]
     );
 }

@@ -57,7 +57,7 @@ fn all_are_told_among_ten_thousand_entries_and_through_a_slow_link() {
         );
     }
     until("the event is recorded", || !times(&director, "connections_expired", "").is_empty());
-    assert!(director.events().iter().all(|event| !event.what.contains("may not have been told")));
+    assert!(director.events().iter().all(|event| !event.what.contains("no TCP reset")));
     assert_eq!(times(&director, "drift_repaired", ""), []);
     assert_eq!(other.request().unwrap(), "rs2");
 }

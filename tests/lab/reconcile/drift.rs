@@ -38,7 +38,8 @@ fn assert_repaired(change: &str, object: &str, what: &str) {
     let [Event { object: found, what: message, cause, .. }] = drift.as_slice() else {
         panic!("{drift:?}");
     };
-    assert_eq!((found.as_str(), message.as_str(), cause.as_str()), (object, what, "drift"));
+    assert_eq!((found.as_str(), cause.as_str()), (object, "drift"));
+    assert_eq!(*message, format!("{what}; lvsd undoes this change"));
     assert!(took < REPAIR_LIMIT, "{took:?}");
 }
 
@@ -48,7 +49,11 @@ fn repairs(director: &Director) -> Vec<Event> {
 
 #[test]
 fn a_flushed_table_is_restored() {
-    assert_repaired("ipvsadm -C", OBJECT, "was missing; missing: 192.168.71.101:80, 192.168.71.102:80");
+    assert_repaired(
+        "ipvsadm -C",
+        OBJECT,
+        "the service was missing; the service lacked 192.168.71.101:80, 192.168.71.102:80",
+    );
 }
 
 #[test]
@@ -56,7 +61,7 @@ fn a_deleted_service_is_restored() {
     assert_repaired(
         &format!("ipvsadm -D -t {SERVER}"),
         OBJECT,
-        "was missing; missing: 192.168.71.101:80, 192.168.71.102:80",
+        "the service was missing; the service lacked 192.168.71.101:80, 192.168.71.102:80",
     );
 }
 
@@ -65,7 +70,7 @@ fn a_deleted_realserver_is_restored() {
     assert_repaired(
         &format!("ipvsadm -d -t {SERVER} -r 192.168.71.102"),
         OBJECT,
-        "missing: 192.168.71.102:80",
+        "the service lacked 192.168.71.102:80",
     );
 }
 
@@ -74,7 +79,7 @@ fn an_added_realserver_is_removed() {
     assert_repaired(
         &format!("ipvsadm -a -t {SERVER} -r 192.168.71.109 -m"),
         OBJECT,
-        "not in the file: 192.168.71.109:80",
+        "the configuration does not have 192.168.71.109:80",
     );
 }
 
@@ -107,7 +112,11 @@ fn a_changed_forwarding_method_is_restored() {
 
 #[test]
 fn a_changed_scheduler_is_restored() {
-    assert_repaired(&format!("ipvsadm -E -t {SERVER} -s lc"), OBJECT, "had scheduler lc, not rr");
+    assert_repaired(
+        &format!("ipvsadm -E -t {SERVER} -s lc"),
+        OBJECT,
+        "the service had the scheduler lc, not rr",
+    );
 }
 
 #[test]
@@ -115,7 +124,7 @@ fn added_persistence_is_removed() {
     assert_repaired(
         &format!("ipvsadm -E -t {SERVER} -s rr -p 60"),
         OBJECT,
-        "had different persistence, flags or one-packet mode",
+        "the service had different persistence, flags or one-packet mode",
     );
 }
 
@@ -124,20 +133,24 @@ fn a_deleted_address_is_restored() {
     assert_repaired(
         "ip address delete 192.168.71.205/24 dev eth0",
         "192.168.71.205/24 on eth0",
-        "was missing",
+        "the address was missing",
     );
 }
 
 #[test]
 fn a_deleted_ipv6_address_is_restored() {
-    assert_repaired("ip address delete fd00:71::205/64 dev eth0", "fd00:71::205/64 on eth0", "was missing");
+    assert_repaired(
+        "ip address delete fd00:71::205/64 dev eth0",
+        "fd00:71::205/64 on eth0",
+        "the address was missing",
+    );
 }
 
 #[test]
 fn a_changed_sysctl_is_restored() {
-    assert_repaired("sysctl -w net.ipv4.ip_forward=0", "net.ipv4.ip_forward", "was 0, not 1");
+    assert_repaired("sysctl -w net.ipv4.ip_forward=0", "net.ipv4.ip_forward", "the sysctl was 0, not 1");
     let redirects = "net.ipv4.conf.all.send_redirects";
-    assert_repaired(&format!("sysctl -w {redirects}=1"), redirects, "was 1, not 0");
+    assert_repaired(&format!("sysctl -w {redirects}=1"), redirects, "the sysctl was 1, not 0");
 }
 
 #[test]
@@ -176,7 +189,7 @@ fn the_events_command_prints_repairs() {
     assert_eq!(drift.len(), 1, "{drift:?}");
     assert_eq!(drift[0]["object"], OBJECT);
     let text = String::from_utf8(director.lvsd(["events"]).stdout).unwrap();
-    assert!(text.contains(&format!("drift   drift_repaired   {OBJECT}: was missing")), "{text}");
+    assert!(text.contains(&format!("drift   drift_repaired   {OBJECT}: the service was missing")), "{text}");
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn the_network_is_restarted() {
     for command in ["address flush dev eth0 scope global", "link set eth0 down", "link set eth0 up"] {
         node.run(["ip"].into_iter().chain(command.split(' ')));
     }
-    until("the vips are back", || node.has_address("eth0", VIP) && node.has_address("eth0", VIP6));
+    until("the VIPs are back", || node.has_address("eth0", VIP) && node.has_address("eth0", VIP6));
     let commands = [
         "address add 192.168.71.21/24 dev eth0",
         "address add fd00:71::21/64 dev eth0 nodad",
@@ -67,7 +67,7 @@ fn the_network_is_restarted() {
     for command in commands {
         node.run(["ip"].into_iter().chain(command.split(' ')));
     }
-    until("the director does not send from the vip", || {
+    until("the director does not send from the VIP", || {
         node.run(["ip", "route", "get", &realserver.address]).contains("src 192.168.71.21 ")
     });
     until("the realserver passes its checks again", || problems(&director).is_empty());

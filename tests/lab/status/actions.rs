@@ -45,7 +45,7 @@ fn actions_steer_traffic_and_wrong_tokens_delay_no_heartbeat() {
     let steps = [
         ("/v1/vip/move?vip=web&node=litsha23", "would move web from litsha21 to litsha23", [0, 2]),
         ("/v1/node?node=litsha23&standby=true", "would move web from litsha23 to litsha21", [2, 0]),
-        ("/v1/vip/release?vip=web", "no vip would move", [0, 0]),
+        ("/v1/vip/release?vip=web", "no VIP would move", [0, 0]),
     ];
     for (path, prediction, [before, after]) in steps {
         post(&format!("{path}&dry_run=true"), prediction);

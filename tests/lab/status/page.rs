@@ -58,7 +58,10 @@ fn a_failure_is_visible_in_every_output() {
     let objects: Vec<_> = snapshot.problems.iter().map(|problem| problem.object.to_string()).collect();
     assert_eq!(objects, ["service web", "realserver web/rs2"]);
     let what = &snapshot.problems[1].what;
-    assert!(what.starts_with("down: its checks fail: L4CON connection refused ("), "{what}");
+    assert!(
+        what.starts_with("the realserver is down: its checks fail with L4CON connection refused ("),
+        "{what}"
+    );
 
     let (status, page) = request(&topology.director, "GET", "/");
     assert_eq!(status, "HTTP/1.1 200 OK");

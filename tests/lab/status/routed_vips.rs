@@ -57,7 +57,7 @@ fn all_directors_know_who_advertises_a_routed_vip() {
     let is_reported = |what: &str| {
         status.problems.iter().any(|it| it.object.to_string() == "vip anycast" && it.what.contains(what))
     };
-    assert!(is_reported("this director does not advertise it: litsha2"), "{:?}", status.problems);
+    assert!(is_reported("this director does not advertise the VIP: litsha2"), "{:?}", status.problems);
     until("another director shows the service's problem there", || {
         let cluster = cluster.status(0).cluster.expect("a cluster");
         cluster.nodes[2].problems.iter().any(|problem| problem.object.to_string() == "service http")
@@ -71,7 +71,7 @@ fn all_directors_know_who_advertises_a_routed_vip() {
         (output.status.success(), String::from_utf8(text).expect("it is text"))
     };
     let (done, text) = lvsd(&["node", "standby", "litsha22"]);
-    assert!(done && text.starts_with("node litsha22: is in standby and has no vip; it took "), "{text}");
+    assert!(done && text.starts_with("node litsha22 is in standby and has no VIP; it took "), "{text}");
     let (done, text) = lvsd(&["vip", "explain", "anycast"]);
     assert!(done && text.starts_with("anycast is advertised by litsha21, litsha23\n"), "{text}");
     assert!(text.contains("is in standby"), "{text}");

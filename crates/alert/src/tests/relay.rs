@@ -190,7 +190,10 @@ async fn deliveries_for_a_director_are_bounded_and_recorded() {
     assert!(last_event().starts_with("alert_failed: ") && last_event().ends_with(&Refusal::Busy.to_string()));
     let _clients = [respond("200 OK").await, respond("200 OK").await];
     assert_eq!([first.await, second.await], [r#"{"Ok":null}"#; 2]);
-    assert_eq!(last_event(), "alert_relayed: notified the webhook at 127.0.0.1 (http down) for a");
+    assert_eq!(
+        last_event(),
+        "alert_relayed: this director notified the webhook at 127.0.0.1 (http down) for a"
+    );
 
     let (answer, _client) = tokio::join!(call(), respond("500 Error"));
     assert!(answer.contains("later") && !answer.contains("private"), "{answer}");

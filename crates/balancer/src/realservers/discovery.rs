@@ -42,7 +42,9 @@ fn look_up(source: &Source, targets: &mut Targets) -> (Result<Found, Error>, Dur
     };
     let result = result.and_then(|found| {
         if found.servers.is_empty() {
-            return Err(Error::Failed(found.warning.unwrap_or_else(|| "it has no realservers".to_owned())));
+            return Err(Error::Failed(
+                found.warning.unwrap_or_else(|| "the lookup found no realservers".to_owned()),
+            ));
         }
         Ok(Found { servers: distinct(found.servers), ..found })
     });
@@ -77,7 +79,7 @@ pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: D
     };
     // Collecting starts all lookups before the wait for the first one.
     let pending: Vec<_> = sources.into_iter().map(start).collect();
-    let unanswered = || Err(Error::Failed(format!("no answer in {timeout:?}")));
+    let unanswered = || Err(Error::Failed(format!("the lookup got no answer within {timeout:?}")));
     pending.into_iter().map(|(source, lookup)| (source, lookup.wait().unwrap_or_else(unanswered))).collect()
 }
 

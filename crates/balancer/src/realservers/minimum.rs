@@ -13,7 +13,7 @@ use super::overrides::{Override, Overrides};
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
     "service {service}: {left} of its realservers would serve, but --keep needs {minimum}; nothing was changed. Try again when \
-     more are up and enabled: `lvsd explain service {}` lists them",
+     more are up and enabled; `lvsd explain service {}` lists them",
     operand(.service)
 )]
 pub struct TooFew {

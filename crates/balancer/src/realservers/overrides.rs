@@ -130,7 +130,7 @@ impl fmt::Display for Override {
             Action::Drain => f.write_str("drained")?,
             Action::Disable => f.write_str("disabled")?,
             Action::Enable => f.write_str("enabled")?,
-            Action::Weight(weight) => write!(f, "weight {weight} set")?,
+            Action::Weight(weight) => write!(f, "set to weight {weight}")?,
         }
         write!(f, " by {}", self.by.as_deref().unwrap_or("an operator"))?;
         if let Some(node) = &self.node {

@@ -26,7 +26,7 @@ const START_MARGIN: Duration = Duration::from_secs(90);
 pub enum ApplyError {
     #[error(transparent)]
     Kernel(#[from] KernelError),
-    #[error("the kernel rejected a change, so all others were undone: {}", texts(.0).join("; "))]
+    #[error("the kernel rejected a change, so lvsd undid all others: {}", texts(.0).join("; "))]
     Failed(Vec<Failure>),
     /// The former configuration stays active. A new plan succeeds once the rules are installed.
     #[error("nft is slow, and still sets the rules")]

@@ -42,17 +42,26 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
             }
             KernelChange::Sysctl(sysctl, value) => {
                 let found = observed.sysctls.get(sysctl).map_or_default(|current| format!("{current}, "));
-                differences.push(of_host(sysctl, &format!("was {found}not {value}")));
+                differences.push(of_host(sysctl, &format!("the sysctl was {found}not {value}")));
             }
-            KernelChange::Withdraw(to) => differences.push(of_host(to, "was advertised")),
-            KernelChange::Advertise(to) => differences.push(of_host(to, "was not advertised")),
-            KernelChange::AddLocalRoute(to) => differences.push(of_host(to, "had no local route")),
-            KernelChange::RemoveLocalRoute(to) => differences.push(of_host(to, "had a local route")),
-            KernelChange::RemoveInterface(name) => differences.push(of_host(name, "was not needed")),
+            KernelChange::Withdraw(to) => {
+                differences.push(of_host(to, "the route was advertised, but should not be"))
+            }
+            KernelChange::Advertise(to) => differences.push(of_host(to, "the route was not advertised")),
+            KernelChange::AddLocalRoute(to) => {
+                differences.push(of_host(to, "the address had no local route"))
+            }
+            KernelChange::RemoveLocalRoute(to) => {
+                differences.push(of_host(to, "the address had a local route that is not needed"))
+            }
+            KernelChange::RemoveInterface(name) => {
+                differences.push(of_host(name, "the interface was not needed"))
+            }
             KernelChange::RemoveAddress(address) => differences.push(of_unwanted_address(address)),
             KernelChange::AddAddress(address) => differences.push(of_missing_address(address)),
             KernelChange::ReplaceAddress { old, new } if old == new => {
-                differences.push(of_host(old, "came before this machine's own address"));
+                differences
+                    .push(of_host(old, "the VIP came before this machine's own address on the interface"));
             }
             KernelChange::ReplaceAddress { old, new } => {
                 differences.push(of_unwanted_address(old));
@@ -67,11 +76,14 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
 }
 
 fn of_unwanted_address(address: &InterfaceAddress) -> Difference {
-    of_host(address, "was not in the file")
+    of_host(address, "the address was not in the configuration")
 }
 
 fn of_missing_address(address: &InterfaceAddress) -> Difference {
-    Difference { object: KernelObject::MissingAddress(address.clone()), found: "was missing".into() }
+    Difference {
+        object: KernelObject::MissingAddress(address.clone()),
+        found: "the address was missing".into(),
+    }
 }
 
 fn of_host(object: impl fmt::Display, found: &str) -> Difference {
@@ -99,8 +111,8 @@ impl ServiceDifference {
             self.realservers.insert(*endpoint, RealserverDifference { found, wanted });
         };
         match op {
-            Op::AddService(..) => self.service = Some("was missing".into()),
-            Op::DeleteService(_) => self.service = Some("was not in the file".into()),
+            Op::AddService(..) => self.service = Some("the service was missing".into()),
+            Op::DeleteService(_) => self.service = Some("the service was not in the configuration".into()),
             Op::EditService(_, wanted) => {
                 self.service = present.map(|entry| difference_of_services(&entry.service, wanted));
             }
@@ -129,11 +141,15 @@ impl fmt::Display for ServiceDifference {
             }
         }
 
-        let lists = [named("missing: ", &missing), named("not in the file: ", &surplus), named("", &changed)];
+        let lists = [
+            named("the service lacked ", &missing),
+            named("the configuration does not have ", &surplus),
+            named("", &changed),
+        ];
         let parts: Vec<String> = self.service.iter().cloned().chain(lists.into_iter().flatten()).collect();
         if parts.is_empty() {
             // Only the `mh` table differs: realservers were added in another order, or had other weights before being quiesced.
-            return f.write_str("had another lookup table");
+            return f.write_str("the service had another lookup table for its scheduler");
         }
         f.write_str(&parts.join("; "))
     }
@@ -145,9 +161,9 @@ fn named(title: &str, items: &[impl fmt::Display]) -> Option<String> {
 
 fn difference_of_services(found: &Service, wanted: &Service) -> String {
     if found.scheduler == wanted.scheduler {
-        "had different persistence, flags or one-packet mode".into()
+        "the service had different persistence, flags or one-packet mode".into()
     } else {
-        format!("had scheduler {}, not {}", found.scheduler, wanted.scheduler)
+        format!("the service had the scheduler {}, not {}", found.scheduler, wanted.scheduler)
     }
 }
 

@@ -42,22 +42,35 @@ impl Reconciler {
                 KernelObject::MissingAddress(address) => (address.object(), Some(Subkind::AddressRestored)),
                 KernelObject::Host(object) => (object.into(), None),
             };
-            self.events.record_with_subkind(Kind::DriftRepaired, subkind, object, found, Cause::Drift.into());
+            let what = format!("{found}; lvsd undoes this change");
+            self.events.record_with_subkind(Kind::DriftRepaired, subkind, object, what, Cause::Drift.into());
         }
-        self.events.record_others(Kind::DriftRepaired, others, "not listed", Cause::Drift);
+        self.events.record_others(Kind::DriftRepaired, others, Cause::Drift);
     }
 
     pub(super) fn report_started_drains(&self, next: &State, cause: Cause) {
-        self.report_drains(Kind::DrainStarted, next, &self.state, "no new connections for", cause);
+        self.report_drains(Kind::DrainStarted, next, &self.state, "IPVS sends no new connections to", cause);
     }
 
     /// Records the drains that have started since the state was `before`.
     pub(super) fn report_drains_since(&self, before: &State, cause: Cause) {
-        self.report_drains(Kind::DrainStarted, &self.state, before, "no new connections for", cause);
+        self.report_drains(
+            Kind::DrainStarted,
+            &self.state,
+            before,
+            "IPVS sends no new connections to",
+            cause,
+        );
     }
 
     pub(super) fn report_ended_drains(&self, next: &State) {
-        self.report_drains(Kind::DrainEnded, &self.state, next, "removed:", Cause::Drain);
+        self.report_drains(
+            Kind::DrainEnded,
+            &self.state,
+            next,
+            "the drain has ended, so lvsd removed",
+            Cause::Drain,
+        );
     }
 
     /// Records one event for each service with realservers that drain in `state` but not in `other`.
@@ -89,7 +102,7 @@ impl Reconciler {
             let exception = if keeps_clients { ", except from persistent clients" } else { "" };
             (object, format!("{what} {}{exception}", listed(&realservers, MAX_NAMES)))
         };
-        self.events.record_all(kind, drains, describe, "not listed", cause);
+        self.events.record_all(kind, drains, describe, cause);
     }
 
     /// Records events for IPVS services of other programs that appear or disappear.
@@ -105,10 +118,14 @@ impl Reconciler {
         let record = |kind, mut services: BTreeSet<ServiceId>, what: &str| {
             // A service that lvsd has taken over is no longer foreign, but is not gone.
             services.retain(|id| !is_owned(&id));
-            self.events.record_all(kind, services, |id| (id.to_string(), what.to_owned()), what, cause);
+            self.events.record_all(kind, services, |id| (id.to_string(), what.to_owned()), cause);
         };
-        record(Kind::ForeignAppeared, &foreign - &self.foreign, "not created by lvsd; ignored");
-        record(Kind::ForeignGone, &self.foreign - &foreign, "gone");
+        record(
+            Kind::ForeignAppeared,
+            &foreign - &self.foreign,
+            "another program created this IPVS service, so lvsd leaves it alone",
+        );
+        record(Kind::ForeignGone, &self.foreign - &foreign, "the IPVS service of another program is gone");
         self.foreign = foreign;
     }
 
@@ -117,7 +134,7 @@ impl Reconciler {
         let interfaces = self.desired.addresses.iter().map(|address| &address.interface);
         let missing: BTreeSet<&Interface> =
             interfaces.filter(|interface| !observed.links.contains_key(interface)).collect();
-        let reason = "does not exist; lvsd adds its vips when it appears";
+        let reason = "the interface does not exist; lvsd adds its VIPs when it appears";
         let faults = missing.into_iter().map(|name| (name.as_str().into(), reason.to_owned()));
         self.faults.replace(FaultKind::Interface, faults, cause);
     }

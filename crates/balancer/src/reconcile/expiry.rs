@@ -256,8 +256,8 @@ impl Reconciler {
 
     fn report_deaths<'a>(&self, dead: impl Iterator<Item = &'a (ServiceId, Endpoint)>) {
         let describe = |(id, endpoint): &(ServiceId, Endpoint)| {
-            (self.service_name(*id), format!("{endpoint} is dead; its connections were ended"))
+            (self.service_name(*id), format!("{endpoint} is dead, so lvsd ended its connections"))
         };
-        self.events.record_all(Kind::ConnectionsExpired, dead, describe, "not listed", Cause::Check);
+        self.events.record_all(Kind::ConnectionsExpired, dead, describe, Cause::Check);
     }
 }

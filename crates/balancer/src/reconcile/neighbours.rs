@@ -55,12 +55,6 @@ impl Reconciler {
         }
 
         let describe = |conflict: Conflict| (conflict.address.to_string(), conflict.describe());
-        self.events.record_all(
-            Kind::VipConflict,
-            conflicts,
-            describe,
-            "also used by other hosts",
-            Cause::Drift,
-        );
+        self.events.record_all(Kind::VipConflict, conflicts, describe, Cause::Drift);
     }
 }

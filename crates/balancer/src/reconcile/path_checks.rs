@@ -284,18 +284,20 @@ pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<Diagnostic> {
     let mut warnings = Vec::new();
     if let Some(checks) = advisory.describe() {
         let message = format!(
-            "the default tests through the vip have reached the limit of {ADVISORY_SLOTS} marks: lvsd leaves out {checks}"
+            "the default checks through the VIP have reached the limit of {ADVISORY_SLOTS} firewall \
+             marks, so lvsd skips {checks}"
         );
-        let help =
-            "add a monitor with via = \"vip\" to test a service, or write via = \"realserver\" to do without";
+        let help = "add a monitor with via = \"vip\" to check a service, or write via = \"realserver\" to do \
+                    without";
         warnings.push(Diagnostic::warning(Place::File, message, help));
     }
     if let Some(checks) = with_via.describe() {
         let message = format!(
-            "checks with via = \"vip\" have reached the limit of {} marks: lvsd uses the realserver's own address for {checks}",
+            "checks with via = \"vip\" have reached the limit of {} firewall marks, so lvsd uses the \
+             realserver's own address for {checks}",
             ProbeMark::COUNT
         );
-        warnings.push(Diagnostic::warning(Place::File, message, "take `via` out of some monitors"));
+        warnings.push(Diagnostic::warning(Place::File, message, "remove `via` from some monitors"));
     }
     warnings
 }

@@ -72,17 +72,19 @@ impl fmt::Display for RoutingProblem {
         match self.why {
             RoutingProblemKind::NotLocal => write!(
                 f,
-                "no interface of this machine has {address}, so no client reaches it; name a vip instead of the address, or add the address"
+                "no interface of this machine has {address}, so no client reaches it; name a VIP instead \
+                 of the address, or add the address"
             ),
             RoutingProblemKind::Router(router) => write!(
                 f,
-                "{address} is behind {router}; unless that is the realserver itself, use forward = \"tun\" or \"nat\": direct routing \
-                 reaches only hosts in a network of this machine"
+                "direct routing reaches only hosts in a network of this machine, but {address} is behind \
+                 {router}; unless that is the realserver itself, use forward = \"tun\" or \"nat\""
             ),
             RoutingProblemKind::SourceIsVip(vip) => write!(
                 f,
-                "this machine sends the checks of {address} from the vip {vip}, which that realserver has, too, so it answers to itself; \
-                 give the interface an address of its own, with the prefix length of the vip"
+                "the checks of {address} get no answer, because this machine sends them from the VIP \
+                 {vip}, which that realserver has too; give the interface an address of its own in the \
+                 VIP's network"
             ),
         }
     }

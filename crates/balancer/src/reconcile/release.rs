@@ -17,7 +17,7 @@ use super::{Reconciler, plan, summary};
 pub enum ReleaseError {
     #[error(transparent)]
     Kernel(#[from] KernelError),
-    #[error("not everything could be removed: {}", .0.join("; "))]
+    #[error("lvsd could not remove everything: {}", .0.join("; "))]
     Failed(Vec<String>),
 }
 
@@ -63,7 +63,8 @@ impl Reconciler {
         self.desired = nothing;
         self.rules = None;
         let summary = summary(&changes);
-        self.events.record(Kind::Released, "kernel", summary.clone(), Cause::Release);
+        let what = format!("lvsd removed what it had created: {summary}");
+        self.events.record(Kind::Released, "kernel", what, Cause::Release);
         Ok(summary)
     }
 

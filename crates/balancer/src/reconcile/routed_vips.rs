@@ -156,14 +156,15 @@ impl fmt::Display for RouteInputs {
         {
             write!(
                 f,
-                "{serving} of {services} services have a realserver here, and {elsewhere} at another director"
+                "{serving} of {services} services have a working realserver here, but {elsewhere} at \
+                 another director"
             )
         } else if self.realservers == Realservers::Elsewhere {
             f.write_str("a service has a working realserver only at another director")
         } else if serving == 0 && services > 0 {
-            f.write_str("no other director has a realserver for it either, so clients are refused")
+            f.write_str("no director is known to have a working realserver for it, so clients are refused")
         } else {
-            write!(f, "{serving} of {services} services have a realserver")
+            write!(f, "{serving} of {services} services have a working realserver")
         }
     }
 }

@@ -149,7 +149,7 @@ impl Reconciler {
                 self.own_routes(still_owned.chain(texts).collect());
                 self.vip_routes.installed = present;
             }
-            Err(error) => failures.push(("routes".into(), format!("cannot be listed: {error}"))),
+            Err(error) => failures.push(("routes".into(), format!("lvsd cannot list the routes: {error}"))),
         }
 
         self.faults.replace(FaultKind::Route, failures, Cause::Retry);
@@ -175,7 +175,7 @@ impl Reconciler {
         let describe =
             |warning: &RouteWarning| (Object::Vip(warning.vip.to_string()), warning.effect.to_string());
         let new = warnings.difference(&self.vip_routes.warnings);
-        self.events.record_all(Kind::Warned, new, describe, "not listed", Cause::Drift);
+        self.events.record_all(Kind::Warned, new, describe, Cause::Drift);
         self.vip_routes.warnings = warnings;
     }
 
@@ -205,7 +205,7 @@ impl Reconciler {
         }
         for entry in &outdated {
             if let Err(error) = self.kernel.lock().remove_routing_entry(entry) {
-                failures.push(("routes".into(), format!("cannot remove the {entry}: {error}")));
+                failures.push(("routes".into(), format!("lvsd cannot remove the {entry}: {error}")));
             }
         }
 
@@ -235,7 +235,7 @@ impl Reconciler {
                         self.events.record(
                             Kind::DriftRepaired,
                             object,
-                            format!("lacked the {entry}"),
+                            format!("the {entry} was missing, so lvsd added it again"),
                             Cause::Drift,
                         );
                     }
@@ -244,10 +244,12 @@ impl Reconciler {
                 Ok(Addition::Foreign) => {}
                 Ok(Addition::Conflict) => {
                     let remedy = "remove that one, or use a longer prefix, or another `metric` or `table`";
-                    failures
-                        .push((object, format!("lacks the {entry}, since another has its place; {remedy}")));
+                    failures.push((
+                        object,
+                        format!("lvsd cannot add the {entry}, because another one has its place; {remedy}"),
+                    ));
                 }
-                Err(error) => failures.push((object, format!("lacks the {entry}: {error}"))),
+                Err(error) => failures.push((object, format!("lvsd cannot add the {entry}: {error}"))),
             }
         }
     }

@@ -40,8 +40,8 @@ fn unknown_vips(cib: &Cib) -> Vec<Diagnostic> {
     let mut findings = Vec::new();
     let mut check = |place: &str, name: &str| {
         if !vips.contains(&name) {
-            let what = format!("there is no vip called {name:?}");
-            findings.push(error("unknown-vip", place, &what, format!("the vips are {}", listed(&vips))));
+            let what = format!("there is no VIP called {name:?}");
+            findings.push(error("unknown-vip", place, &what, format!("the VIPs are {}", listed(&vips))));
         }
     };
 
@@ -79,7 +79,7 @@ fn unknown_directors(cib: &Cib) -> Vec<Diagnostic> {
         }
         let help = format!("the directors are {}", listed(&directors));
         let finding = if cib.declaration.nodes.iter().any(|(node, _)| node == name) {
-            error("witness", place, &format!("{name} is a witness and cannot own vips"), help)
+            error("witness", place, &format!("{name} is a witness and cannot own VIPs"), help)
         } else {
             error("unknown-node", place, &format!("there is no node called {name:?}"), help)
         };
@@ -182,10 +182,10 @@ fn quorum(risk: QuorumRisk) -> Diagnostic {
             return warning("even-voters", "nodes", &what, "add a node with role = \"witness\" to the file");
         }
         QuorumRisk::Freeze => {
-            "a director without a majority keeps its vips, although the majority takes them over"
+            "a director without a majority keeps its VIPs, although the majority takes them over"
         }
         QuorumRisk::Ignore => {
-            "directors without a majority take over all vips, although the majority owns them"
+            "directors without a majority take over all VIPs, although the majority owns them"
         }
     };
     let help = "set no_quorum_policy = \"stop\" in the file, and add a witness";
@@ -197,7 +197,7 @@ fn standby(cib: &Cib) -> Option<Diagnostic> {
     if directors.is_empty() || directors.iter().any(|name| !cib.standby.contains(*name)) {
         return None;
     }
-    let what = "all directors are in standby: no vip has an owner";
+    let what = "all directors are in standby, so no VIP has an owner";
     Some(warning("all-standby", "nodes", what, "use `lvsd node online NODE`"))
 }
 

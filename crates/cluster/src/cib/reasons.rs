@@ -159,7 +159,7 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
             return "an owner keeps it while its required monitors pass".to_owned();
         }
         if winner.isolated_vips > loser.isolated_vips && !differs_in_reach {
-            return format!("{best_name} reaches the network of the vip, and {other_name} is not known to");
+            return format!("{best_name} reaches the network of the VIP, and {other_name} is not known to");
         }
         if winner.is_assignable && !loser.is_assignable && !differs_in_reach {
             return format!("`on_acquire` has failed too often on {other_name}");
@@ -210,7 +210,7 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
     } else if winner.vips == loser.vips {
         format!("{equal} and comes later in the file")
     } else {
-        format!("{equal} and more vips")
+        format!("{equal} and more VIPs")
     }
 }
 

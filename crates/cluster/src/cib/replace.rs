@@ -52,7 +52,7 @@ pub enum ReplaceError {
     )]
     Part,
     /// The committed cluster document does not have the version that the operator expects.
-    #[error("the document has changed: its version is {is}, not {wanted}; query it again")]
+    #[error("the cluster document has changed, and has version {is}, not {wanted}; query it again")]
     Stale {
         /// The version of the committed cluster document.
         is: Version,
@@ -76,7 +76,7 @@ pub enum ReplaceError {
     Outage(Vec<String>),
     /// A concurrent change to the cluster document was committed first.
     #[error(
-        "another change was committed first: the document is now {version} and does not contain your change; query it again\n{changes}"
+        "another change was committed first, so version {version} of the cluster document lacks your change; query it again\n{changes}"
     )]
     Conflict {
         /// The version of the cluster document after the concurrent change.
@@ -85,9 +85,7 @@ pub enum ReplaceError {
         changes: String,
     },
     /// This node does not belong to a majority with an elected coordinator (DC).
-    #[error(
-        "no majority of nodes with a leader is heard: this director can read the document, but cannot change it"
-    )]
+    #[error("this director has no quorum, so it can read the cluster document, but cannot change it")]
     Minority,
     /// The cluster declined to commit the submitted cluster document, for the enclosed reason.
     #[error(transparent)]
@@ -207,7 +205,7 @@ impl ClusterState {
         }
 
         if moves.is_empty() && outage.is_empty() {
-            moves.push("no vip would move".to_owned());
+            moves.push("no VIP would move".to_owned());
         }
         (moves, outage)
     }

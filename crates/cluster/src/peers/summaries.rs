@@ -74,7 +74,8 @@ impl Summaries {
         let summary = encode(report);
         if summary.len() > MAX_TEXT && self.own_summary.borrow().len() <= MAX_TEXT {
             tracing::warn!(
-                "the summary of the status exceeds the limit of {MAX_TEXT} bytes; other directors do not get it"
+                "other directors cannot show the status of this one, because its summary exceeds \
+                 {MAX_TEXT} bytes; failover is not affected"
             );
         }
         self.own_summary.send_replace(summary.into());

@@ -152,7 +152,7 @@ fn a_damaged_document_is_put_aside() {
         fs::write(&path, content).unwrap();
         let (stored, rejected) = documents(directory.path(), "a");
         assert_eq!((stored, rejected.len()), (StoredDocuments::default(), 1));
-        assert!(rejected[0].contains("cib-accepted.toml: it is damaged"), "{rejected:?}");
+        assert!(rejected[0].contains("cib-accepted.toml is unusable, because it is damaged"), "{rejected:?}");
     };
     (0..whole.len()).for_each(|length| is_rejected(&whole[..length]));
     for at in 0..whole.len() {

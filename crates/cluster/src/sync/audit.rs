@@ -40,7 +40,7 @@ pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
             doubtful = until_doubtful(&context) => confirm(&context, &doubtful).await,
             result = explain_surpluses(&context) => result,
         };
-        if let Err(error) = result.with_context(|| format!("read {CONNECTIONS}")) {
+        if let Err(error) = result.with_context(|| format!("cannot read {CONNECTIONS}")) {
             tracing::warn!(error = format!("{error:#}"), "cannot complete the mirror of the connections");
             sleep(RETRY).await;
         }

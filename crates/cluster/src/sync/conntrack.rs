@@ -53,7 +53,8 @@ async fn add_entries(context: &Context, vips: &BTreeSet<VipId>) -> io::Result<()
     }
     if omitted > 0 {
         return Err(io::Error::other(format!(
-            "{omitted} do not fit; raise net.netfilter.nf_conntrack_max and nf_conntrack_buckets"
+            "{omitted} entries do not fit into the table; raise net.netfilter.nf_conntrack_max and \
+             nf_conntrack_buckets"
         )));
     }
     Ok(())

@@ -143,7 +143,7 @@ impl Notice {
 }
 
 fn warn(error: &io::Error) {
-    tracing::warn!(%error, "cannot end the connections of this machine's programs at a vip that has moved");
+    tracing::warn!(%error, "cannot end the connections of this machine's programs at a VIP that has moved");
 }
 
 /// What this machine still receives as a realserver.

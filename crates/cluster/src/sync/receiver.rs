@@ -99,11 +99,13 @@ fn reason(context: &Context, error: &PeerError) -> String {
     let PeerError::Io(cause) = error else { return error.to_string() };
     match cause.kind() {
         io::ErrorKind::ConnectionRefused => {
-            format!("it refuses TCP port {port}: lvsd is stopped, or is an older version")
+            format!("the node refuses TCP port {port}; start or upgrade lvsd there")
         }
-        io::ErrorKind::TimedOut => format!("it does not answer on TCP port {port}; does a firewall drop it?"),
+        io::ErrorKind::TimedOut => {
+            format!("the node does not answer on TCP port {port}; check whether a firewall drops it")
+        }
         _ if is_closed(error) => {
-            "it has closed the connection: lvsd stops, or does not synchronise connections".to_owned()
+            "the node closed the stream, because lvsd is stopping there or has [sync] turned off".to_owned()
         }
         _ => error.to_string(),
     }

@@ -439,7 +439,12 @@ impl Reporter {
             }
         });
         if let Some(node) = completed {
-            self.events.record(Kind::SyncComplete, node, "this director has all its connections", CAUSE);
+            self.events.record(
+                Kind::SyncComplete,
+                node,
+                "connection sync is complete: this director has copies of all connections of the node",
+                CAUSE,
+            );
         }
     }
 
@@ -447,7 +452,10 @@ impl Reporter {
     pub(super) fn unconfirmed(&self, settings: &Settings, vip: VipId, to: NodeId, error: &str) {
         let vip = settings.vips.iter().find(|configured| configured.id == vip);
         if let Some((vip, peer)) = vip.zip(self.name(to)) {
-            let what = format!("{peer} did not confirm that it has its connections: {error}");
+            let what = format!(
+                "{peer} did not confirm that it has the connections of the VIP, so some can break: \
+                 {error}"
+            );
             self.events.record(Kind::SyncFailed, Object::Vip(vip.name.clone()), what, CAUSE);
         }
     }
@@ -455,7 +463,10 @@ impl Reporter {
     /// Records that the stream from a VIP's former owner ended before this director had the list of its connections.
     pub(super) fn uncompared(&self, settings: &Settings, vip: VipId, from: &str) {
         if let Some(vip) = settings.vips.iter().find(|configured| configured.id == vip) {
-            let what = format!("its connections were not compared with those of {from}, so some can break");
+            let what = format!(
+                "this director could not compare its connections with those of {from}, the former owner, \
+                 so some can break"
+            );
             self.events.record(Kind::SyncFailed, Object::Vip(vip.name.clone()), what, CAUSE);
         }
     }
@@ -463,7 +474,8 @@ impl Reporter {
     /// Records that inherited connections have no conntrack entries.
     pub(super) fn untracked(&self, error: &std::io::Error) {
         let what = format!(
-            "some lack their conntrack entry, and a firewall can stall them until the client sends: {error}"
+            "some inherited connections lack their conntrack entry, so a firewall can stall them until \
+             the client sends: {error}"
         );
         self.events.record(Kind::SyncFailed, Object::Connections, what, CAUSE);
     }
@@ -473,7 +485,7 @@ impl Reporter {
         // A new owner that is not among the peers is this director, which hears of the move from the former owner.
         let to = self.name(moved.to).unwrap_or_else(|| "this director".to_owned());
         if let Some(vip) = vip {
-            let what = format!("{} at {to}", moved.text());
+            let what = format!("{} the move to {to}", moved.text());
             self.events.record(Kind::ConnectionsMoved, Object::Vip(vip.name.clone()), what, CAUSE);
         }
         self.modify(|report| {

@@ -115,7 +115,7 @@ impl SnapshotFile {
         let limit = if keeps_vips { MAX_RESTART_DELAY } else { Duration::MAX };
         let saved = timeout(limit, self.save(&context.feed, complete)).await;
         if let Err(error) = saved.unwrap_or_else(|_| Err(io::Error::other("a lease would end meanwhile"))) {
-            tracing::warn!(%error, "cannot pass all connections to the next daemon, which will list them");
+            tracing::warn!(%error, "cannot pass all connections to the next daemon, which reads them from the kernel instead");
         }
     }
 

@@ -702,7 +702,7 @@ impl<I: Interfaces> VipAddresses<I> {
                 // The packets of a recently released address must still be dropped, so its lease stays for now.
                 Ok(()) if self.removed.contains_key(&address.net.addr()) => {}
                 Ok(()) => self.interfaces.remove_lease(address.net.addr()),
-                Err(error) => tracing::error!(error = error_text(&error), "an address of a vip stays"),
+                Err(error) => tracing::error!(error = error_text(&error), "an address of a VIP stays"),
             }
         }
 

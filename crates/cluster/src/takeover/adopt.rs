@@ -33,12 +33,12 @@ pub(crate) fn adopt_vips(
         let Some(lease) = free_leases.next() else { break };
         lease.set_end(until);
         for address in addresses {
-            tracing::info!("{address}: taken over from {origin}");
+            tracing::info!("lvsd has taken {address} over from {origin}");
             // On failure, the takeover thread retries enforcing the lease and reports the error.
             if let Some(link) = links.get(&address.interface)
                 && let Err(error) = filter.insert(link, address.net.addr(), lease)
             {
-                tracing::warn!("{address}: its lease is not enforced yet: {error}");
+                tracing::warn!("the lease of {address} is not enforced yet: {error}");
             }
         }
     }

@@ -184,7 +184,7 @@ fn a_failed_restore_of_an_address_is_repeated_like_a_takeover() {
     assert!(outcomes.len() > 3, "the VIP can move after three failures: {outcomes:?}");
     node.run(500, 20_000);
     assert!((15..25).contains(&node.takeover.take_outcomes().len()));
-    assert_eq!(node.events(), ["InterfaceError(\"add 192.0.2.1/24 to eth0: refused\")"]);
+    assert_eq!(node.events(), ["InterfaceError(\"cannot add 192.0.2.1/24 to eth0: refused\")"]);
 
     node.fake.state().failing.clear();
     node.run(20_000, 21_200);

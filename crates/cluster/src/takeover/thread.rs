@@ -99,12 +99,12 @@ impl TakeoverThread {
     ) -> anyhow::Result<Self> {
         let (commands, command_queue) = mpsc::channel();
         let (reply_queue, replies) = mpsc::channel();
-        let waker = Waker::new().context("create an eventfd")?;
+        let waker = Waker::new().context("cannot create an eventfd")?;
         let worker = Worker {
             takeover,
             commands: command_queue,
             waker: waker.clone(),
-            timer: Timer::new().context("create a timer")?,
+            timer: Timer::new().context("cannot create a timer")?,
             replies: reply_queue,
             cluster_waker,
             watchdog,
@@ -272,10 +272,10 @@ impl Worker {
     fn wait(&mut self) -> anyhow::Result<()> {
         let next_report = now() + IDLE_REPORT_INTERVAL;
         let timeout = self.takeover.poll_timeout().map_or(next_report, |at| at.min(next_report));
-        self.timer.set(timeout).context("set a timer")?;
+        self.timer.set(timeout).context("cannot set a timer")?;
         let waker_and_timer: [&dyn AsFd; 2] = [&self.waker, &self.timer];
         let fds: Vec<_> = waker_and_timer.into_iter().chain(self.takeover.fds()).collect();
-        let readable = os::poll(&fds).context("wait for changes of addresses")?;
+        let readable = os::poll(&fds).context("cannot wait for changes of addresses")?;
         let is_woken = readable.first() == Some(&true);
         if is_woken {
             self.waker.reset();

@@ -77,7 +77,8 @@ fn check_entries(root: &Section<'_>, kind: &str, sizes: &[TableSize<'_>]) -> Res
     {
         let what =
             format!("the {kind} have {total} entries, {entries} of them here; the limit is {MAX_ENTRIES}");
-        let help = "a realserver is an entry for each address of each of its services: use fewer, or combine services with `fwmark`";
+        let help = "each realserver counts once for each address of each of its services; use fewer, or combine \
+                    services with `fwmark`";
         return Err(root.problems.add(table.span().into(), what, help));
     }
     Ok(())
@@ -110,7 +111,7 @@ fn check_monitors(
         }
         if total > MAX_ENTRIES {
             let what = format!(
-                "up to here, the realservers have {total} monitors besides their first; the limit is {MAX_ENTRIES}"
+                "the realservers up to here have {total} additional monitors; the limit is {MAX_ENTRIES}"
             );
             return Err(root.problems.add(service.span().into(), what, "use fewer monitors"));
         }

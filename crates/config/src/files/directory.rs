@@ -34,8 +34,11 @@ impl Directory<'_> {
         let path = self.path(written_path);
         let FileContent { mode, bytes } = self.read(written_path, help)?;
         if mode & 0o077 != 0 {
-            let what = format!("{} is open to others than its owner", quoted(written_path));
-            return Err(Fault::new(what, format!("chmod 600 {}", text::shell_word(&path.to_string_lossy()))));
+            let what = format!("users other than its owner can access {}", quoted(written_path));
+            return Err(Fault::new(
+                what,
+                format!("run `chmod 600 {}`", text::shell_word(&path.to_string_lossy())),
+            ));
         }
 
         let content = text::decode(&bytes);
@@ -71,8 +74,8 @@ impl Directory<'_> {
 
     /// Checks that a PEM file contains a CA certificate, and returns the absolute path.
     pub(crate) fn authorities(self, written_path: &str) -> Result<PathBuf, Fault> {
-        const HELP: &str = "name a PEM file with the certificates of authorities; a relative path begins where this \
-                            file is";
+        const HELP: &str =
+            "name a PEM file with CA certificates; a relative path starts in the directory of this file";
         let path = self.path(written_path);
         if self.is_witness {
             return Ok(path);

@@ -144,7 +144,10 @@ impl Runnable {
 fn executable(path: &Path, text: &str, help: &'static str) -> Result<Access, Fault> {
     let name = quoted(text);
     if mode(path, text, "run", help)? & 0o111 == 0 {
-        return Err(Fault::new(format!("{name} is not executable"), format!("chmod +x {}", operand(&text))));
+        return Err(Fault::new(
+            format!("{name} is not executable"),
+            format!("run `chmod +x {}`", operand(&text)),
+        ));
     }
     if geteuid().is_root()
         && let Some(absent) = LAUNCHERS.iter().find(|launcher| !Path::new(launcher).exists())

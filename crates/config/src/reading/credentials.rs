@@ -17,12 +17,12 @@ pub(crate) fn credentials(section: &Section<'_>) -> Result<Option<Credentials>, 
         (Some(user), None) => {
             section.not_misspelt("password_file")?;
             let help = "add password_file = \"password\"";
-            Err(section.problems.add(user.span, "`user` has no password", help))
+            Err(section.problems.add(user.span, "`user` needs a `password_file`", help))
         }
         (None, Some(password)) => {
             section.not_misspelt("user")?;
             let help = "add user = \"monitor\"";
-            Err(section.problems.add(password.span, "`password_file` has no `user`", help))
+            Err(section.problems.add(password.span, "`password_file` needs a `user`", help))
         }
     }
 }

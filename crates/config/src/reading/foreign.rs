@@ -70,8 +70,11 @@ const REMEDIES: [Remedies; 5] = [
     Remedies {
         table_with: "fall",
         by_words: &[
-            ("retry retries nb_get_retry", "lvsd has `fall`, which also counts the first failure: add 1"),
-            ("request", "lvsd has `path` for HTTP, and `send` for TCP and UDP"),
+            (
+                "retry retries nb_get_retry",
+                "use `fall`, and add 1 to the number, because it also counts the first failure",
+            ),
+            ("request", "use `path` for HTTP, and `send` for TCP and UDP"),
         ],
     },
     Remedies {
@@ -128,8 +131,8 @@ const REMEDIES: [Remedies; 5] = [
     Remedies {
         table_with: "prefer",
         by_words: &[
-            ("state", "take it out: the cluster chooses the owner, and `prefer` ranks the directors"),
-            ("virtual_router_id", "take it out: `name` identifies a VIP"),
+            ("state", "remove it; the cluster chooses the owner, and `prefer` ranks the directors"),
+            ("virtual_router_id", "remove it; `name` identifies a VIP"),
             ("advert_int", "lvsd has `keepalive` in [cluster] for this"),
             ("authentication auth_pass", "lvsd has `keys` in [cluster] for this"),
             ("unicast_peer unicast_src_ip", "lvsd has `links` of the `nodes` in [cluster] for this"),

@@ -23,8 +23,8 @@ pub struct Program {
 
 /// Reads an external program from the keys `run`, `args` and `user`.
 pub(crate) fn program(section: &Section<'_>, sandbox: bool) -> Result<Program, Reported> {
-    const HELP: &str = "name a program, for example run = \"/usr/local/lib/lvsd/notify\"; a relative path begins where \
-                        this file is, and arguments stand in `args`";
+    const HELP: &str = "name a program, for example run = \"/usr/local/lib/lvsd/notify\", and put its arguments in \
+                        `args`; a relative path starts in the directory of this file";
     let arguments = section.each("args", "write args = [\"--to\", \"oncall\"]", value::argument);
     let configured_user = named_user(section);
     let valid_user = configured_user.as_ref().ok().and_then(Option::as_ref);
@@ -70,10 +70,15 @@ pub(crate) fn named_user(section: &Section<'_>) -> Result<Option<User>, Reported
             Ok(Some(user)) => Ok(user),
             Ok(None) => Err(Fault::new(format!("there is no user {}", quoted(name)), help)),
             Err(Errno::ETIMEDOUT) => Err(Fault::new(
-                format!("cannot look up the user {}: a directory service does not answer", quoted(name)),
+                format!(
+                    "lvsd cannot look up the user {}, because a directory service does not answer",
+                    quoted(name)
+                ),
                 "name a user of /etc/passwd, or check the services in /etc/nsswitch.conf",
             )),
-            Err(cause) => Err(Fault::new(format!("cannot look up the user {}: {cause}", quoted(name)), help)),
+            Err(cause) => {
+                Err(Fault::new(format!("lvsd cannot look up the user {}: {cause}", quoted(name)), help))
+            }
         })
     })
 }

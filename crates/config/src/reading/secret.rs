@@ -9,7 +9,8 @@ use super::value;
 use crate::files::directory::Directory;
 use crate::report::{Fault, Reported, quoted};
 
-const FILE_HELP: &str = "name a file that holds the value and that only its owner may read; a relative path begins where this file is";
+const FILE_HELP: &str = "name a file that holds the value and that only its owner may read; a relative path starts in the \
+                         directory of this file";
 
 /// Stand-ins for unread secret files, one valid value for each kind of secret. They let a witness validate the remaining keys of monitors
 /// and alerts, which it never runs.
@@ -76,13 +77,13 @@ pub(crate) fn headers(
 
 fn header_name(text: &str) -> Result<HeaderName, Fault> {
     let help = "a header's name has letters, digits and hyphens";
-    text.parse().map_err(|_| Fault::new(format!("{} is not the name of a header", quoted(text)), help))
+    text.parse().map_err(|_| Fault::new(format!("{} is not a valid header name", quoted(text)), help))
 }
 
 fn header_value(text: &str) -> Result<String, Fault> {
     if text.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) {
         Ok(text.to_owned())
     } else {
-        Err(Fault::new("this is not the value of a header", "use printable ASCII without line breaks"))
+        Err(Fault::new("this is not a valid header value", "use printable ASCII without line breaks"))
     }
 }

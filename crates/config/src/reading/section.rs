@@ -127,7 +127,7 @@ impl<'a> Section<'a> {
                 self.misspelt.push((meant, reported));
             }
             None => {
-                self.problems.add(span, what, format!("its keys: {}", listed(keys)));
+                self.problems.add(span, what, format!("the valid keys are {}", listed(keys)));
             }
         }
     }
@@ -261,7 +261,7 @@ impl<'a> Section<'a> {
         let help = self.problems.help_for_unknown(
             name.value,
             candidates,
-            "add it, or use the name of one in the file",
+            "add it, or use a name that this file defines",
         );
         self.problems.add(name.span, format!("there is no [[{kind}]] called {}", quoted(name.value)), help)
     }
@@ -269,7 +269,7 @@ impl<'a> Section<'a> {
     /// Warns about a name that looks like an option.
     pub(crate) fn warn_of_hyphen(&self, name: &At<Name>) {
         if name.value.as_str().starts_with('-') {
-            let what = format!("commands take the name {} for an option", name.value);
+            let what = format!("commands would mistake the name {} for an option", name.value);
             self.problems.advise(
                 name.span,
                 &what,
@@ -282,7 +282,7 @@ impl<'a> Section<'a> {
     pub(crate) fn exclusive(&self, a: &'static str, b: &'static str) -> Result<(), Reported> {
         let Some(one) = self.key_span(a) else { return Ok(()) };
         let Some(other) = self.key_span(b) else { return Ok(()) };
-        let what = format!("`{a}` and `{b}` exclude each other");
+        let what = format!("`{a}` and `{b}` cannot be used together");
         Err(self.problems.add_collision(one.max(other), one.min(other), what, "keep one of them"))
     }
 

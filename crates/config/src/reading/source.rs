@@ -39,7 +39,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Report> {
     let (what, help) = match read_limited(path, MAX_BYTES) {
         Ok(bytes) => return Ok(bytes),
         Err(cause) if cause.kind() == ErrorKind::FileTooLarge => {
-            ("the file is larger than 16 MiB".to_owned(), "is it the right one?")
+            ("the file is larger than 16 MiB".to_owned(), "check that this is the right file")
         }
         Err(cause) => {
             let help = match cause.kind() {
@@ -47,10 +47,10 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Report> {
                     "create it, or name another one; examples are in /usr/share/doc/lvsd/examples/"
                 }
                 ErrorKind::PermissionDenied => "let this user read it",
-                ErrorKind::IsADirectory => "name a file in it",
+                ErrorKind::IsADirectory => "name a file, not a directory",
                 _ => "name a file that can be read",
             };
-            (format!("cannot read the file: {cause}"), help)
+            (format!("lvsd cannot read the file: {cause}"), help)
         }
     };
     let problems = Problems::default();
@@ -71,8 +71,8 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
     if let Some(span) = first_raw_byte(text, parsed.as_ref().ok().map(Spanned::get_ref)) {
         return Err(problems.add(
             span,
-            "this is not UTF-8",
-            "save the file as UTF-8, or is it the right one?",
+            "the file is not valid UTF-8",
+            "save the file as UTF-8, or check that this is the right file",
         ));
     }
     match parsed {
@@ -99,8 +99,9 @@ fn recover<'a>(text: &'a str, problems: &Problems) -> Result<DeTable<'a>, Report
         let is_inside = |error: &mut Error| error.message() == DUPLICATE && table.contains(&start(error));
         let duplicates: Vec<_> = errors.extract_if(.., is_inside).collect();
         if let Some(span) = duplicates.iter().filter_map(Error::span).map(Span::from).min() {
-            let what = "this table has a second `name`: the header of a new table seems to be missing";
-            let help = "begin each service with a line [[service]], each vip with [[vip]], and each pool with [[pool]]";
+            let what = "this table has a second `name`, so the header of a new table seems to be missing";
+            let help = "begin each service with a line [[service]], each VIP with [[vip]], and each pool with \
+                        [[pool]]";
             outcome = Err(problems.add(span, what, help));
         }
     }
@@ -143,7 +144,9 @@ fn check_tables(text: &str, problems: &Problems) -> Result<(), Reported> {
         let what = format!(
             "the file has {tables} tables and dots outside quotes; the limit for its size is {limit}"
         );
-        return Err(problems.add_to_file(what, "put addresses in quotes, or is it the right file?"));
+        return Err(
+            problems.add_to_file(what, "put addresses in quotes, or check that this is the right file")
+        );
     }
     // A fixed limit would refuse valid files that releases have accepted.
     let memory = tables.saturating_mul(MEMORY_PER_TABLE);
@@ -225,8 +228,8 @@ fn report_syntax_error(text: &str, error: &Error, problems: &Problems) -> Report
     };
     if error.message() == DUPLICATE {
         let key = quoted(text.get(span.clone()).unwrap_or_default());
-        let what = format!("the key {key} is here a second time");
-        return problems.add(span.into(), what, "take one of the two out");
+        let what = format!("the key {key} appears twice");
+        return problems.add(span.into(), what, "remove one of them");
     }
 
     let (before, rest) = text.split_at_checked(span.start).unwrap_or_default();
@@ -243,9 +246,9 @@ fn report_syntax_error(text: &str, error: &Error, problems: &Problems) -> Report
     let help = match word.to_lowercase().as_str() {
         "true" | "yes" | "on" => "write true".to_owned(),
         "false" | "no" | "off" => "write false".to_owned(),
-        _ => format!("is it text? then it stands in quotes: {}", quoted(&word)),
+        _ => format!("put text in quotes, as in {}", quoted(&word)),
     };
-    problems.add(span, format!("{} is not a value", quoted(&word)), help)
+    problems.add(span, format!("{} is not a valid value", quoted(&word)), help)
 }
 
 /// Recognises the syntax of other formats in the line of an error.
@@ -254,10 +257,10 @@ fn foreign_syntax(line: &str, error: &Error) -> Option<Fault> {
         Regex::new(r#"^\s*(!|//)|^([^"'#]|"([^"\\]|\\.)*"|'[^']*')*(;|\s//|\s!)"#).expect("a valid pattern")
     });
     if line.trim_start().starts_with("```") {
-        Some(Fault::new("this line is a code fence of Markdown", "take it out"))
+        Some(Fault::new("this line is a Markdown code fence", "remove it"))
     } else if line.contains('\\') && ["escape", "unicode"].iter().any(|word| error.message().contains(word)) {
         Some(Fault::new(
-            "in double quotes, a backslash begins an escape sequence, and this is not one",
+            "this is not a valid escape sequence; in double quotes, a backslash starts one",
             r"use single quotes, which keep backslashes: matches = '\d+'",
         ))
     } else if COMMENT.is_match(line) {
@@ -278,10 +281,10 @@ fn lookalike(line: &str) -> Option<Fault> {
     let unquoted_parts = line.split(['"', '\'']).step_by(2);
     for part in unquoted_parts {
         if part.contains(['\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}']) {
-            return Some(Fault::new("this line has typographic quotes", "replace them by \""));
+            return Some(Fault::new("this line has typographic quotes", "replace them with \""));
         }
         if part.contains(['\u{a0}', '\u{202f}']) {
-            return Some(Fault::new("this line has a no-break space", "replace it by an ordinary blank"));
+            return Some(Fault::new("this line has a no-break space", "replace it with an ordinary space"));
         }
     }
     None

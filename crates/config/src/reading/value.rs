@@ -23,7 +23,7 @@ pub(crate) fn wrong_type(expected: &str, found: &DeValue<'_>) -> String {
         DeValue::Array(_) => "a list",
         DeValue::Table(_) => "a table",
     };
-    format!("{expected} is wanted here, not {found}")
+    format!("expected {expected}, found {found}")
 }
 
 /// Reads a TOML string. For any other type, the error shows the example in `help`.
@@ -88,8 +88,8 @@ pub(crate) fn word<T: Copy>(words: &[(&'static str, T)]) -> impl Fn(&DeValue<'_>
     move |value| {
         let names = || words.iter().map(|&(name, _)| name).collect::<Vec<_>>();
         let help = || match names().as_slice() {
-            [only] => format!("it can only be `{only}`"),
-            names => format!("it is one of {}", listed(names)),
+            [only] => format!("the only valid value is `{only}`"),
+            names => format!("use one of {}", listed(names)),
         };
         let DeValue::String(text) = value else {
             return Err(Fault::new(wrong_type("a string", value), help()));
@@ -98,7 +98,7 @@ pub(crate) fn word<T: Copy>(words: &[(&'static str, T)]) -> impl Fn(&DeValue<'_>
             return Ok(meaning);
         }
         let help = foreign::value(text, &names()).map_or_else(help, did_you_mean);
-        Err(Fault::new(format!("{} is not known here", quoted(text)), help))
+        Err(Fault::new(format!("{} is not a valid choice", quoted(text)), help))
     }
 }
 
@@ -110,26 +110,28 @@ pub(crate) fn variant<T: VariantArray + Copy + Into<&'static str>>(value: &DeVal
 
 /// Reads an argument for a program.
 pub(crate) fn argument(value: &DeValue<'_>) -> Result<String, Fault> {
-    let text = text(value, "an argument is a string, for example \"--to\"")?;
+    let text = text(value, "write each argument as a string, for example \"--to\"")?;
     if text.contains('\0') {
-        return Err(Fault::new("a program cannot get a NUL character", "take it out"));
+        return Err(Fault::new("an argument cannot contain a NUL character", "remove it"));
     }
     Ok(text.to_owned())
 }
 
 pub(crate) fn name(value: &DeValue<'_>) -> Result<Name, Fault> {
-    const HELP: &str = "a name is 1 to 64 of the characters A-Z a-z 0-9 . _ -";
+    const HELP: &str = "use 1 to 64 of the characters A-Z a-z 0-9 . _ -";
     let text = text(value, HELP)?;
-    Name::new(text).ok_or_else(|| Fault::new(format!("{} is not a name", quoted(text)), HELP))
+    Name::new(text).ok_or_else(|| Fault::new(format!("{} is not a valid name", quoted(text)), HELP))
 }
 
 pub(crate) fn interface(value: &DeValue<'_>) -> Result<Interface, Fault> {
-    const HELP: &str = "name one that `ip link` shows, for example \"eth0\"";
+    const HELP: &str = "name an interface that `ip link` shows, for example \"eth0\"";
     let text = text(value, HELP)?;
     Interface::new(text).ok_or_else(|| {
-        let what = format!("{} is not the name of an interface", quoted(text));
+        let what = format!("{} is not a valid interface name", quoted(text));
         match text.split_once(':').and_then(|(device, _)| Interface::new(device)) {
-            Some(device) => Fault::new(what, format!("labels are not needed: write {:?}", device.as_str())),
+            Some(device) => {
+                Fault::new(what, format!("lvsd needs no address labels; write {:?}", device.as_str()))
+            }
             None if text.len() > Interface::MAX_LENGTH => {
                 let help = format!(
                     "a name has at most {} bytes; use the first one that `ip link` shows",
@@ -150,9 +152,9 @@ pub(crate) fn duration(value: &DeValue<'_>) -> Result<Duration, Fault> {
     const HELP: &str = "write a whole number and a unit (ms, s, m, h, d) in quotes, for example \"300s\"";
     let text = text(value, HELP)?;
     match parse_duration(text) {
-        None => Err(Fault::new(format!("{} is not a time", quoted(text)), HELP)),
+        None => Err(Fault::new(format!("{} is not a valid duration", quoted(text)), HELP)),
         Some(duration) if Some(duration) > parse_duration(MAX_DURATION) => {
-            Err(Fault::new(format!("{} is too long", quoted(text)), "the longest time is \"31d\""))
+            Err(Fault::new(format!("{} is too long", quoted(text)), "the longest duration is \"31d\""))
         }
         Some(duration) => Ok(duration),
     }
@@ -176,9 +178,9 @@ pub(crate) fn duration_between(
     move |value| {
         let duration = duration(value)?;
         let what = if Some(duration) < parse_duration(min) {
-            "this is too short"
+            "this duration is too short"
         } else if Some(duration) > parse_duration(max) {
-            "this is too long"
+            "this duration is too long"
         } else {
             return Ok(duration);
         };
@@ -212,9 +214,10 @@ pub(crate) fn seconds(value: &DeValue<'_>) -> Result<u32, Fault> {
     let duration = duration(value)?;
     match u32::try_from(duration.as_secs()) {
         Ok(seconds @ 1..) if duration.subsec_nanos() == 0 => Ok(seconds),
-        _ => {
-            Err(Fault::new("the kernel counts this in whole seconds, at least one", "use \"1s\" to \"31d\""))
-        }
+        _ => Err(Fault::new(
+            "the kernel needs a whole number of seconds here, and at least one",
+            "use \"1s\" to \"31d\"",
+        )),
     }
 }
 
@@ -247,7 +250,7 @@ pub(crate) fn parse_address_or(text: &str, help: &'static str) -> Result<IpAddr,
         None if has_port_after_space(text) => PORT_HELP,
         None => help,
     };
-    Err(Fault::new(format!("{} is not an address", quoted(text)), help))
+    Err(Fault::new(format!("{} is not an IP address", quoted(text)), help))
 }
 
 /// Whether the text has keepalived's notation, such as `192.0.2.10 80`.
@@ -262,7 +265,7 @@ pub(crate) fn endpoint(text: &str) -> Result<(IpAddr, Option<u16>), Fault> {
                         a realserver can also have a host name";
     match socket_address(text) {
         Some((address, port)) => Ok((unicast(address)?, port)),
-        None => Err(Fault::new(format!("{} is not an address", quoted(text)), HELP)),
+        None => Err(Fault::new(format!("{} is not an IP address", quoted(text)), HELP)),
     }
 }
 
@@ -292,19 +295,19 @@ pub(crate) fn network_address(value: &DeValue<'_>) -> Result<IpNet, Fault> {
         let example = if address.is_ipv4() { "24" } else { "64" };
         return Err(Fault::new(
             format!("{address} has no prefix length"),
-            format!("add that of its network, for example \"{address}/{example}\""),
+            format!("add the prefix length of its network, for example \"{address}/{example}\""),
         ));
     }
-    let net: IpNet = text
-        .parse()
-        .map_err(|_| Fault::new(format!("{} is not an address with a prefix", quoted(text)), HELP))?;
+    let net: IpNet = text.parse().map_err(|_| {
+        Fault::new(format!("{} is not an IP address with a prefix length", quoted(text)), HELP)
+    })?;
     let address = client_address(unicast(net.addr())?)?;
     // /31 and /127 (RFC 3021, RFC 6164) have no network and broadcast addresses.
     let host_bits = net.max_prefix_len() - net.prefix_len();
     if host_bits >= 2 {
         if address == net.network() {
             return Err(Fault::new(
-                format!("{address} is the network {} itself, not a machine in it", net.trunc()),
+                format!("{address} is the network address of {}, not a host address", net.trunc()),
                 "use one of the network's other addresses",
             ));
         }
@@ -321,7 +324,7 @@ pub(crate) fn network_address(value: &DeValue<'_>) -> Result<IpNet, Fault> {
 /// Refuses addresses that clients cannot reach.
 pub(crate) fn client_address(address: IpAddr) -> Result<IpAddr, Fault> {
     if address.is_loopback() {
-        let what = format!("{address} never leaves this machine");
+        let what = format!("{address} is a loopback address, which clients cannot reach");
         return Err(Fault::new(what, "use an address that clients can reach"));
     }
     Ok(address)
@@ -357,12 +360,12 @@ pub(crate) fn is_domain(text: &str) -> bool {
 pub(crate) fn unicast(address: IpAddr) -> Result<IpAddr, Fault> {
     let kind = match address {
         // 0.0.0.0/8, as in the kernel's `ipv4_is_zeronet`.
-        IpAddr::V4(v4) if v4.octets().starts_with(&[0]) => "stands for no machine",
+        IpAddr::V4(v4) if v4.octets().starts_with(&[0]) => "is in 0.0.0.0/8, which no host can use",
         IpAddr::V4(Ipv4Addr::BROADCAST) => "is the broadcast address",
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => "stands for no machine",
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => "is the unspecified address",
         IpAddr::V6(v6) if v6.is_unicast_link_local() => {
             return Err(Fault::new(
-                format!("{address} is a link-local address, which is nobody's without an interface"),
+                format!("{address} is a link-local address, which is ambiguous without an interface"),
                 "use a global or a unique local (fd00::/8) address",
             ));
         }
@@ -373,5 +376,5 @@ pub(crate) fn unicast(address: IpAddr) -> Result<IpAddr, Fault> {
         _ if address.is_multicast() => "is a multicast address",
         _ => return Ok(address),
     };
-    Err(Fault::new(format!("{address} {kind}"), "use the address of one machine"))
+    Err(Fault::new(format!("{address} {kind}"), "use the address of a single host"))
 }

@@ -275,7 +275,7 @@ fn alert(
         && at.value == Compare::Nothing
         && every.is_none()
     {
-        let what = "without `every`, an alert that compares nothing would be sent once and never again";
+        let what = "with compare = \"nothing\" and without `every`, the alert would be sent only once";
         return Err(section.problems.add(at.span, what, "add every = \"10m\""));
     }
     Ok(Alert {
@@ -298,16 +298,18 @@ fn occasions(section: &Section<'_>, has_vip_monitors: bool) -> Result<BTreeSet<O
     let occasion = |value: &DeValue<'_>| {
         let text = value::text(value, HELP)?;
         Occasion::all().find(|occasion| occasion.name() == text).ok_or_else(|| {
-            let help = "it is `down`, `up`, `startup` or the kind of an event, such as `vip_moved`";
+            let help = "use `down`, `up`, `startup` or the kind of an event, such as `vip_moved`";
             let help = section.problems.help_for_unknown(text, Occasion::all().map(Occasion::name), help);
-            Fault::new(format!("{} is not known here", quoted(text)), help)
+            Fault::new(format!("{} is not a valid choice", quoted(text)), help)
         })
     };
     match section.each("on", HELP, occasion)? {
         None => Ok(default_occasions(section, has_vip_monitors)),
-        Some(occasions) if occasions.is_empty() => {
-            Err(section.problems.add(section.key_or_table_span("on"), "this alert is for no occasion", HELP))
-        }
+        Some(occasions) if occasions.is_empty() => Err(section.problems.add(
+            section.key_or_table_span("on"),
+            "`on` is empty, so this alert would never be sent",
+            HELP,
+        )),
         Some(occasions) => Ok(occasions.into_iter().collect()),
     }
 }
@@ -330,11 +332,11 @@ fn action(section: &Section<'_>) -> Result<Action, Reported> {
     let Some((span, method)) = methods.next() else {
         let help = "add mail = \"oncall@example.com\", run = \"alert.d/page-oncall\", \
                     or webhook = \"https://alerts.example.com/lvsd\"";
-        return Err(section.missing_one_of(&ACTIONS, "[[alert]] tells nobody", help));
+        return Err(section.missing_one_of(&ACTIONS, "[[alert]] has no recipient", help));
     };
     if let Some((other_span, other)) = methods.next() {
-        let what = format!("`{method}` and `{other}` exclude each other");
-        let help = "keep one, and write another [[alert]]";
+        let what = format!("`{method}` and `{other}` cannot be used together");
+        let help = "keep one, and write another [[alert]] for the other";
         return Err(problems.add_collision(span.max(other_span), span.min(other_span), what, help));
     }
 
@@ -358,8 +360,8 @@ fn check_details(section: &Section<'_>, method: &str) -> Result<(), Reported> {
         if owner != method
             && let Some(span) = section.key_span(key)
         {
-            let what = format!("`{key}` belongs to `{owner}`");
-            outcome = Err(section.problems.add(span, what, format!("take `{key}` out")));
+            let what = format!("`{key}` works only with `{owner}`");
+            outcome = Err(section.problems.add(span, what, format!("remove `{key}`")));
         }
     }
     outcome
@@ -370,7 +372,7 @@ fn service_names(
     section: &Section<'_>,
     services: Option<&[VirtualService]>,
 ) -> Result<Option<BTreeSet<Name>>, Reported> {
-    const HELP: &str = "write services = [\"http\"], or take it out: then the alert is for all services";
+    const HELP: &str = "write services = [\"http\"], or remove the key to cover all services";
     let names = section.each("services", HELP, |value| {
         let name = value::name(value)?;
         // `services` is `None` if the `[[service]]` tables have errors, so the name cannot be checked.
@@ -381,13 +383,17 @@ fn service_names(
             return Ok(name);
         }
         let candidates = services.iter().map(|service| service.name.as_str());
-        let help = "use the name of one in the file";
+        let help = "use the name of a [[service]] in this file";
         let help = section.problems.help_for_unknown(name.as_str(), candidates, help);
         Err(Fault::new(format!("there is no [[service]] called {}", quoted(name.as_str())), help))
     })?;
     if names.as_ref().is_some_and(Vec::is_empty) {
         let span = section.key_or_table_span("services");
-        return Err(section.problems.add(span, "this alert is for no service", HELP));
+        return Err(section.problems.add(
+            span,
+            "`services` is empty, so this alert would never be sent",
+            HELP,
+        ));
     }
     Ok(names.map(|names| names.into_iter().collect()))
 }
@@ -408,11 +414,11 @@ fn simple_after(value: &DeValue<'_>) -> Result<After, Fault> {
     match value {
         DeValue::Integer(_) => value::integer(1..=u32::MAX)(value).map(After::Failures),
         DeValue::String(text) if text.parse::<u32>().is_ok() => Err(Fault::new(
-            format!("{} is neither a number nor a time", quoted(text)),
-            format!("write after = {text} for so many failed checks, or after = \"{text}s\" for seconds"),
+            format!("{} is neither a number nor a duration", quoted(text)),
+            format!("write after = {text} for a number of failed checks, or after = \"{text}s\" for seconds"),
         )),
         DeValue::String(_) => value::duration(value).map(After::Time),
-        other => Err(Fault::new(wrong_type("a number or a time", other), AFTER.help)),
+        other => Err(Fault::new(wrong_type("a number or a duration", other), AFTER.help)),
     }
 }
 
@@ -420,14 +426,15 @@ fn simple_after(value: &DeValue<'_>) -> Result<After, Fault> {
 fn interval(value: &DeValue<'_>) -> Result<Duration, Fault> {
     match value::duration(value)? {
         time if time < Duration::from_secs(1) => {
-            Err(Fault::new("this is shorter than a second", "use \"1s\" to \"31d\""))
+            Err(Fault::new("this duration is shorter than a second", "use \"1s\" to \"31d\""))
         }
         time => Ok(time),
     }
 }
 
 fn period(value: &DeValue<'_>) -> Result<Period, Fault> {
-    const HELP: &str = "write it as mon does, for example \"wd {Mon-Fri} hr {9am-5pm}\"; \"none\" is never";
+    const HELP: &str =
+        "use the syntax of mon, for example \"wd {Mon-Fri} hr {9am-5pm}\", or \"none\" for never";
     Period::parse(value::text(value, HELP)?).map_err(|error| Fault::new(error.to_string(), HELP))
 }
 
@@ -439,7 +446,10 @@ pub(crate) fn downtime_log(root: &Section<'_>) -> Result<Option<PathBuf>, Report
     };
     let absolute_path = |value| match value::text(value, HELP)? {
         text if text.starts_with('/') => Ok(PathBuf::from(text)),
-        text => Err(Fault::new(format!("{} does not begin with /", quoted(text)), "write the whole path")),
+        text => Err(Fault::new(
+            format!("{} is not an absolute path", quoted(text)),
+            "write the full path, beginning with /",
+        )),
     };
     section.required("log", HELP, absolute_path).map(Some)
 }

@@ -216,10 +216,11 @@ fn read_cluster(
 }
 
 fn keys(section: &Section<'_>, nodes: &[Node]) -> Result<PathBuf, Reported> {
-    const HELP: &str = "name a file, for example \"authkeys\"; a relative path begins where this file is";
+    const HELP: &str =
+        "name a file, for example \"authkeys\"; a relative path starts in the directory of this file";
     let path = section.optional_at("keys", |value| match value::text(value, HELP)? {
         text if text.is_empty() || text.ends_with('/') || text.contains('\0') => {
-            Err(Fault::new(format!("{} is not the name of a file", quoted(text)), HELP))
+            Err(Fault::new(format!("{} is not a file name", quoted(text)), HELP))
         }
         text => Ok(text),
     });
@@ -257,11 +258,12 @@ fn timers(section: &Section<'_>) -> Result<Timers, Reported> {
     if deadtime <= keepalive * 2 {
         let span = deadtime_at.or(keepalive_at).map_or(section.span, |at| at.span);
         let what = format!(
-            "a deadtime of {} is not more than twice the keepalive of {}: one lost heartbeat would be a death",
+            "a deadtime of {} is not more than twice the keepalive of {}, so one lost heartbeat would \
+             cause a failover",
             Time(deadtime),
             Time(keepalive)
         );
-        let help = "use a longer deadtime, or a shorter keepalive: a fifth of it is good";
+        let help = "use a longer deadtime, or a keepalive of about a fifth of the deadtime";
         return Err(problems.add(span, what, help));
     }
 
@@ -276,7 +278,7 @@ fn timers(section: &Section<'_>) -> Result<Timers, Reported> {
                 Time(keepalive),
                 Time(deadtime)
             );
-            Err(problems.add(at.span, what, format!("use \"{}\", or take it out", Time(default_warntime))))
+            Err(problems.add(at.span, what, format!("use \"{}\", or remove it", Time(default_warntime))))
         }
     });
 
@@ -285,8 +287,8 @@ fn timers(section: &Section<'_>) -> Result<Timers, Reported> {
         None => Ok(default_initdead),
         Some(at) if at.value >= deadtime => Ok(at.value),
         Some(at) => {
-            let what = format!("this is shorter than the deadtime of {}", Time(deadtime));
-            Err(problems.add(at.span, what, format!("use \"{}\", or take it out", Time(default_initdead))))
+            let what = format!("initdead is shorter than the deadtime of {}", Time(deadtime));
+            Err(problems.add(at.span, what, format!("use \"{}\", or remove it", Time(default_initdead))))
         }
     });
     Ok(Timers { keepalive, warntime: warntime?, deadtime, initdead: initdead? })
@@ -321,10 +323,10 @@ fn ping_hosts(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec
     }));
     let span = section.key_or_table_span("hosts");
     match values.len() {
-        0 => Err(problems.add(span, "there is nothing to ping", HELP)),
+        0 => Err(problems.add(span, "`hosts` is empty, so there is nothing to ping", HELP)),
         1..=MAX_PING_HOSTS => hosts,
         count => {
-            let what = format!("{count} ping hosts are too many");
+            let what = format!("there are too many ping hosts ({count})");
             Err(problems.add(span, what, format!("use 1 to {MAX_PING_HOSTS}")))
         }
     }
@@ -347,24 +349,24 @@ fn tie_break(
         }
         None => read(problems, value, |value| match value::text(value, TIE_BREAK.help)? {
             "ping" => Ok(TieBreak::Ping),
-            text => Err(Fault::new(format!("{} is not known here", quoted(text)), TIE_BREAK.help)),
+            text => Err(Fault::new(format!("{} is not a valid choice", quoted(text)), TIE_BREAK.help)),
         })?,
     };
 
     let voters = nodes.as_ref()?.len();
     if voters != 2 && !context.has_ids {
-        let what = format!("a tie is broken between two voters, and here are {voters}");
-        return Err(problems.add(at.span, what, "take it out: the majority decides"));
+        let what = format!("tie_break is for a cluster with two voters, but this one has {voters}");
+        return Err(problems.add(at.span, what, "remove it, because the majority decides"));
     }
     match at.value {
         TieBreak::Ping if ping.as_ref()?.is_none() => {
-            let what = "there is no ping host to break a tie";
+            let what = "tie_break = \"ping\" needs a ping host";
             Err(problems.add(at.span, what, "add ping = { hosts = [\"192.0.2.1\"] }"))
         }
         TieBreak::Gateway(_) if policy?.unwrap_or_default() != NoQuorumPolicy::Stop => {
-            let what =
-                "the gateway cannot be the witness of directors that keep their vips without a majority";
-            Err(problems.add(at.span, what, "take no_quorum_policy out"))
+            let what = "a gateway in tie_break cannot be combined with a no_quorum_policy that keeps VIPs \
+                        without a majority";
+            Err(problems.add(at.span, what, "remove no_quorum_policy"))
         }
         tie_break => Ok(Some(tie_break)),
     }
@@ -380,8 +382,8 @@ fn start_with_stored_version(
         return Ok(false);
     };
     if at.value && nodes.is_ok() && !has_ids {
-        let what = "only a joined cluster can start with its stored version, and these nodes have no id";
-        return Err(section.problems.add(at.span, what, "take it out, or run `lvsd cluster convert` first"));
+        let what = "start_with_stored_version needs a joined cluster, whose nodes have an `id`";
+        return Err(section.problems.add(at.span, what, "remove it, or run `lvsd cluster convert` first"));
     }
     Ok(at.value)
 }
@@ -392,8 +394,7 @@ pub(crate) fn check_cib_size(root: &Section<'_>, cluster: &Cluster, vips: &[Vip]
     if bytes <= MAX_BYTES {
         return Ok(());
     }
-    let what =
-        format!("directors share at most {MAX_BYTES} bytes about nodes and vips, and here are {bytes}");
-    let help = "use fewer vips, or fewer addresses in each, or make two clusters";
+    let what = format!("the nodes and VIPs take {bytes} bytes, but directors can share at most {MAX_BYTES}");
+    let help = "use fewer VIPs, or fewer addresses in each, or make two clusters";
     Err(root.problems.add(root.key_or_table_span("cluster"), what, help))
 }

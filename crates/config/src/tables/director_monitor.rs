@@ -74,24 +74,26 @@ pub(crate) fn of_vip(
 ) -> Result<Vec<VipMonitor>, Reported> {
     let specs = monitors(section, context)?.unwrap_or_default();
     if let Some(spec) = specs.get(MAX_MONITORS) {
-        let what = format!("a vip has {MAX_MONITORS} monitors at most, and here are {}", specs.len());
-        return Err(section.problems.add(spec.span, what, "take some out, or combine them in one program"));
+        let what =
+            format!("a VIP can have at most {MAX_MONITORS} monitors, but this one has {}", specs.len());
+        return Err(section.problems.add(spec.span, what, "remove some, or combine them in one program"));
     }
     collect_all(specs.into_iter().map(|spec| {
         let MonitorSpec { ref monitor, span, required, stateless, owner_only, .. } = spec;
         let has_vip_address = addresses.iter().any(|net| monitor.address == Some(net.addr()));
         // A program that runs only on the owner often listens only at the VIP.
         if monitor.origin.via == Some(Via::Vip) || (has_vip_address && !owner_only) {
-            let what = "a check of the vip reaches its owner, and says nothing about the other directors";
+            let what = "a check of the VIP's address reaches only its owner, and says nothing about the other \
+                        directors";
             return Err(section.problems.add(span, what, "use address = \"127.0.0.1\", without `via`"));
         }
         if required && !cluster.has_cluster()? {
             let what =
-                "without a [cluster], the vip stays on this director, so its monitor cannot be required";
+                "without a [cluster], the VIP stays on this director, so its monitor cannot be required";
             return Err(section.problems.add(
                 span,
                 what,
-                "take `required` out, and add it after `lvsd cluster init`",
+                "remove `required`, and add it after `lvsd cluster init`",
             ));
         }
         if required && matches!(monitor.check, Check::Idle | Check::Agent(_)) {
@@ -99,19 +101,21 @@ pub(crate) fn of_vip(
                 "a monitor of type {:?} passes without an answer, so it cannot be required",
                 monitor.check.name()
             );
-            return Err(section.problems.add(span, what, "use type = \"tcp\", or take `required` out"));
+            return Err(section.problems.add(span, what, "use type = \"tcp\", or remove `required`"));
         }
         if stateless && !required {
-            let what = "only a required monitor keeps the vip on its owner, so `stateless` has no use here";
-            return Err(section.problems.add(span, what, "add required = true, or take `stateless` out"));
+            let what = "`stateless` has no effect without required = true";
+            return Err(section.problems.add(span, what, "add required = true, or remove `stateless`"));
         }
         if owner_only && !cluster.has_cluster()? {
-            let what = "without a [cluster], this director always owns the vip, so `owner_only` has no use";
-            return Err(section.problems.add(span, what, "take it out, and add it after `lvsd cluster init`"));
+            let what = "`owner_only` has no effect without a [cluster], because this director always owns the \
+                        VIP";
+            return Err(section.problems.add(span, what, "remove it, and add it after `lvsd cluster init`"));
         }
         if owner_only && required {
-            let what = "a required monitor must pass before a director gets the vip, so it cannot count on the owner alone";
-            return Err(section.problems.add(span, what, "take `required` or `owner_only` out"));
+            let what = "a required monitor must pass before a director gets the VIP, so it cannot be \
+                        `owner_only`";
+            return Err(section.problems.add(span, what, "remove `required` or `owner_only`"));
         }
         Ok(VipMonitor { monitor: complete(section, spec, context)?, required, stateless, owner_only })
     }))

@@ -200,7 +200,7 @@ const VIP_KEYS: [(&str, &str); 4] = [
     ("required", "only a monitor of a [[vip]] can be required"),
     ("stateless", "only a monitor of a [[vip]] can be stateless"),
     ("sandbox", "only a monitor of a [[vip]] can run outside the sandbox"),
-    ("owner_only", "only a monitor of a [[vip]] can count on its owner alone"),
+    ("owner_only", "only a monitor of a [[vip]] can be `owner_only`"),
 ];
 
 /// A monitor before it is known which realservers it checks.
@@ -233,12 +233,12 @@ pub(crate) fn monitors(
         };
     };
     if list.is_empty() {
-        return Err(problems.add(value.span().into(), "no monitor is in this list", MONITOR.help));
+        return Err(problems.add(value.span().into(), "this list of monitors is empty", MONITOR.help));
     }
     let monitors = list.iter().map(|value| {
         monitor(section, value, context)?.ok_or_else(|| {
-            let help = "take it out, or write monitor = \"none\" without a list";
-            problems.add(value.span().into(), "\"none\" stands alone", help)
+            let help = "remove it, or write monitor = \"none\" without a list";
+            problems.add(value.span().into(), "\"none\" cannot be part of a list", help)
         })
     });
     collect_all(monitors).map(Some)
@@ -270,7 +270,7 @@ fn monitor(
                 if let Some(span) = section.key_span(key)
                     && parent.schema.title != "[[vip]]"
                 {
-                    let help = "take it out, or move the monitor to the [[vip]] that needs it";
+                    let help = "remove it, or move the monitor to the [[vip]] that needs it";
                     return Err(problems.add(span, what, help));
                 }
             }
@@ -294,7 +294,7 @@ fn check_keys(section: &Section<'_>, kind: Kind) -> Result<(), Reported> {
         };
         let names: Vec<&str> = kinds.iter().map(Into::into).collect();
         let what = format!("a monitor of type {:?} has no `{key}`", <&str>::from(kind));
-        let help = format!("take it out; it belongs to {}", listed(&names));
+        let help = format!("remove it; it applies only to {}", listed(&names));
         Err(section.problems.add(span, what, help))
     }))
 }
@@ -325,7 +325,7 @@ fn spec(
         && let Some(source) = source
         && address.value.is_ipv4() != source.value.is_ipv4()
     {
-        let what = "`address` and `source` are of different families";
+        let what = "`address` and `source` have different address families";
         let help = "use two IPv4 or two IPv6 addresses";
         return Err(section.problems.add_collision(source.span, address.span, what, help));
     }
@@ -390,17 +390,18 @@ fn check_via_vip(section: &Section<'_>, monitor: &Monitor) -> Result<(), Reporte
     if let Check::Udp(udp) = &monitor.check
         && udp.reply.is_none()
     {
-        let what = "a realserver without the vip is silent, and this monitor expects no answer";
+        let what =
+            "this monitor expects no answer, so it would also pass for a realserver that lacks the VIP";
         return Err(problems.add(via_span, what, "add `contains` or `matches`"));
     }
     if !monitor.check.can_test_path() {
-        let what = format!("a monitor of type {:?} cannot go through the vip", monitor.check.name());
-        let help = "take `via` out, and add another monitor: { type = \"tcp\", via = \"vip\" }";
+        let what = format!("a monitor of type {:?} cannot go through the VIP", monitor.check.name());
+        let help = "remove `via`, and add another monitor: { type = \"tcp\", via = \"vip\" }";
         return Err(problems.add(via_span, what, help));
     }
     if monitor.origin.interface.is_some() {
-        let what = "IPVS chooses the interface of a check through the vip";
-        return Err(problems.add(section.key_or_table_span("interface"), what, "take it out"));
+        let what = "a check through the VIP cannot have an `interface`, because IPVS chooses it";
+        return Err(problems.add(section.key_or_table_span("interface"), what, "remove it"));
     }
     Ok(())
 }

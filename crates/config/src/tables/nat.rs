@@ -132,12 +132,16 @@ pub(crate) fn snat(
         let addresses = addresses.as_ref()?;
         let to = match to {
             Some(to) if !addresses.iter().any(|net| net.addr() == to.value) => {
-                let what = format!("{} is not an address of this vip", to.value);
+                let what = format!("{} is not an address of this VIP", to.value);
                 return Err(rule.problems.add(to.span, what, format!("it has {}", listed(addresses))));
             }
             Some(to) if family.is_some_and(|family| family != Family::from(to.value)) => {
                 let what = format!("the packets of this rule cannot have the source {}", to.value);
-                return Err(rule.problems.add(to.span, what, "take an address of their family"));
+                return Err(rule.problems.add(
+                    to.span,
+                    what,
+                    "use an address of the same family as the rule's networks",
+                ));
             }
             Some(to) => vec![to.value],
             None => default_sources(rule, addresses, family)?,
@@ -158,8 +162,8 @@ fn default_sources(
     };
     first(family).map(|address| vec![address]).ok_or_else(|| {
         let name = if family == Family::V4 { "IPv4" } else { "IPv6" };
-        let what = format!("this rule is for {name}, and the vip has no {name} address");
-        let help = format!("add one to `addresses`, or take the rule out: it has {}", listed(addresses));
+        let what = format!("this rule is for {name}, and the VIP has no {name} address");
+        let help = format!("add one to `addresses`, or remove the rule; the VIP has {}", listed(addresses));
         rule.problems.add(rule.span, what, help)
     })
 }
@@ -195,16 +199,16 @@ fn traffic(section: &Section<'_>) -> Result<(Traffic, Option<Family>), Reported>
     let ports = ports?;
 
     if TRAFFIC_KEYS.iter().all(|key| section.get(key).is_none()) {
-        let what = "this is for every packet of every connection";
-        let help = "say which: add out, source, destination, protocol or port";
+        let what = "this rule would match every packet of every connection";
+        let help = "restrict it with out, source, destination, protocol or port";
         return Err(section.missing_one_of(&TRAFFIC_KEYS, what, help));
     }
     if let Some(span) = section.key_span("port")
         && !protocol.is_some_and(|protocol| protocol.value.has_ports())
     {
         let (what, help) = match protocol {
-            None => ("a port is one of a protocol, which is missing", "add protocol = \"udp\" or \"tcp\""),
-            Some(_) => ("ICMP has no ports", "take `port` out"),
+            None => ("`port` needs a `protocol`", "add protocol = \"udp\" or \"tcp\""),
+            Some(_) => ("ICMP has no ports", "remove `port`"),
         };
         return Err(section.problems.add(span, what, help));
     }
@@ -232,10 +236,15 @@ fn common_family(
 ) -> Result<Option<Family>, Reported> {
     let Some(first) = families.next() else { return Ok(None) };
     if let Some(other) = families.find(|other| other.value != first.value) {
-        let what = "one of these is of IPv4 and one of IPv6: no packet is both";
+        let what = "this rule mixes IPv4 and IPv6, so no packet would match it";
         let earlier = first.span.min(other.span);
         let later = first.span.max(other.span);
-        return Err(section.problems.add_collision(later, earlier, what, "make it two rules"));
+        return Err(section.problems.add_collision(
+            later,
+            earlier,
+            what,
+            "write one rule for each address family",
+        ));
     }
     Ok(Some(first.value))
 }
@@ -246,11 +255,11 @@ fn outgoing_interface(value: &DeValue<'_>) -> Result<Interface, Fault> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-@+".contains(&byte);
     if !interface.as_str().bytes().all(plain) {
         let what = format!("{} is not the name of one interface", quoted(interface.as_str()));
-        return Err(Fault::new(what, "name one that `ip link` shows; there are no wildcards here"));
+        return Err(Fault::new(what, "name an interface that `ip link` shows, without wildcards"));
     }
     if interface.as_str() == "lo" {
         return Err(Fault::new(
-            "what goes by lo never leaves this machine",
+            "packets on lo never leave this machine",
             "name the interface that leads to the destination",
         ));
     }
@@ -264,7 +273,7 @@ pub(crate) fn network(value: &DeValue<'_>) -> Result<IpNet, Fault> {
     let net = crate::address::network(text).or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
     let net = net.ok_or_else(|| Fault::new(format!("{} is not a network", quoted(text)), HELP))?;
     if net != net.trunc() {
-        let what = format!("{net} is an address in a network");
+        let what = format!("{net} has host bits set");
         let help =
             format!("write \"{}\" for the network, or \"{}\" for the address", net.trunc(), net.addr());
         return Err(Fault::new(what, help));
@@ -277,7 +286,7 @@ fn ports(section: &Section<'_>) -> Result<Vec<RangeInclusive<u16>>, Reported> {
     let Some(value) = section.get("port") else { return Ok(Vec::new()) };
     let values = one_or_many(value);
     if values.is_empty() {
-        return Err(section.problems.add(value.span().into(), "this is no port", PORT_HELP));
+        return Err(section.problems.add(value.span().into(), "this is not a valid port", PORT_HELP));
     }
     let mut ranges = read_all(section.problems, values, port_range)?;
 
@@ -311,9 +320,10 @@ pub(crate) fn port_range(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fau
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (port(first), port(last)) {
         (Some(first), Some(last)) if first <= last => Ok(first..=last),
-        (Some(_), Some(_)) => {
-            Err(Fault::new(format!("{} ends before it begins", quoted(text)), "write the lower port first"))
-        }
-        _ => Err(Fault::new(format!("{} is not a port", quoted(text)), PORT_HELP)),
+        (Some(_), Some(_)) => Err(Fault::new(
+            format!("the range {} ends before it begins", quoted(text)),
+            "write the lower port first",
+        )),
+        _ => Err(Fault::new(format!("{} is not a valid port", quoted(text)), PORT_HELP)),
     }
 }

@@ -92,7 +92,7 @@ impl ClusterContext {
 
     fn add_link(&mut self, problems: &Problems, link: At<IpAddr>) -> Result<(), Reported> {
         self.links.claim(link.value, link.span).map_err(|earlier| {
-            let what = format!("{} is already a link", link.value);
+            let what = format!("{} is already a heartbeat link", link.value);
             problems.add_collision(link.span, earlier, what, "use each address once")
         })
     }
@@ -100,20 +100,20 @@ impl ClusterContext {
     pub(crate) fn add_ping_host(&mut self, problems: &Problems, host: At<IpAddr>) -> Result<(), Reported> {
         let At { value: address, span } = host;
         if let Some(link) = self.links.get(&address) {
-            let what = format!("{address} is a link of a node");
-            let help = "ping what stands for the network, for example its router";
+            let what = format!("{address} is a heartbeat link of a node");
+            let help = "ping a host that represents the network, for example its router";
             return Err(problems.add_collision(span, link, what, help));
         }
         self.ping_hosts.claim(address, span).map_err(|earlier| {
             let what = format!("{address} is already a ping host");
-            problems.add_collision(span, earlier, what, "take one of the two out")
+            problems.add_collision(span, earlier, what, "remove one of them")
         })
     }
 
     pub(crate) fn set_gateway(&mut self, problems: &Problems, gateway: At<IpAddr>) -> Result<(), Reported> {
         let At { value: address, span } = gateway;
         if let Some(link) = self.links.get(&address) {
-            let what = format!("{address} is a link of a node");
+            let what = format!("{address} is a heartbeat link of a node");
             return Err(problems.add_collision(
                 span,
                 link,
@@ -129,14 +129,19 @@ impl ClusterContext {
     /// Checks that a VIP address is no heartbeat link, ping host or gateway, which must not move in a failover.
     pub(crate) fn check_vip_address(&self, problems: &Problems, vip: At<IpAddr>) -> Result<(), Reported> {
         let fixed = [
-            (&self.links, "a link of a node"),
+            (&self.links, "a heartbeat link of a node"),
             (&self.ping_hosts, "a ping host"),
             (&self.gateway, "the gateway of tie_break"),
         ];
         for (addresses, kind) in fixed {
             if let Some(earlier) = addresses.get(&vip.value) {
-                let what = format!("{} is {kind}, and would move with the vip", vip.value);
-                return Err(problems.add_collision(vip.span, earlier, what, "use an address of its own"));
+                let what = format!("{} is {kind}, and would move with the VIP", vip.value);
+                return Err(problems.add_collision(
+                    vip.span,
+                    earlier,
+                    what,
+                    "use an address that is not a VIP",
+                ));
             }
         }
         Ok(())
@@ -151,7 +156,9 @@ impl ClusterContext {
         let nodes = self.nodes.as_ref()?.as_deref().unwrap_or_default();
         let what = match nodes.iter().find(|(node, _)| node.as_str() == name) {
             Some((node, Role::Director)) => return Ok(node.clone()),
-            Some((node, Role::Witness)) => format!("{node} is a witness: it votes and owns nothing"),
+            Some((node, Role::Witness)) => {
+                format!("{node} is a witness, which only votes and never owns a VIP")
+            }
             None => format!("there is no node called {}", quoted(name)),
         };
         let directors = nodes.iter().filter(|(_, role)| *role == Role::Director);
@@ -238,17 +245,17 @@ fn node_specs(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec
     let span = section.key_or_table_span("nodes");
     let has_ids = values.iter().any(|node| node.get_ref().get("id").is_some());
     if values.len() < MIN_NODES && !has_ids {
-        let what = format!("a cluster of {} is none", values.len());
-        return Err(section.problems.add(span, what, "add a node, or take [cluster] out"));
+        let what = format!("a cluster needs at least {MIN_NODES} nodes, but this one has {}", values.len());
+        return Err(section.problems.add(span, what, "add a node, or remove [cluster]"));
     }
     if values.len() > MAX_NODES {
-        let what = format!("{} nodes are too many", values.len());
+        let what = format!("there are too many nodes ({})", values.len());
         return Err(section.problems.add(span, what, format!("use {MIN_NODES} to {MAX_NODES}")));
     }
     let nodes: Vec<NodeSpec> = nodes?;
     if nodes.iter().all(|node| node.role == Role::Witness) {
-        let help = "take role = \"witness\" out of those that may own vips";
-        return Err(section.problems.add(span, "all nodes are witnesses: none may own a vip", help));
+        let help = "remove role = \"witness\" from the nodes that may own VIPs";
+        return Err(section.problems.add(span, "all nodes are witnesses, so none can own a VIP", help));
     }
     Ok(nodes)
 }
@@ -294,8 +301,8 @@ fn public_key(value: &DeValue<'_>) -> Result<[u8; 32], Fault> {
 
 /// Reads a host name in lower case, as `uname -n` prints it.
 fn host_name(value: &DeValue<'_>) -> Result<Name, Fault> {
-    const HELP: &str = "write what `uname -n` says on it, in lower case: letters, digits and hyphens, and dots between \
-                        parts";
+    const HELP: &str = "write what `uname -n` prints on that machine, in lower case; it may have letters, digits, \
+                        hyphens and dots";
     let text = value::text(value, HELP)?;
     let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let is_label = |label: &str| {
@@ -320,10 +327,14 @@ fn links(section: &Section<'_>, context: &mut ClusterContext) -> Result<At<Vec<A
     }));
     let span = section.key_or_table_span("links");
     match values.len() {
-        0 => Err(problems.add(span, "the others could not hear this node", LINKS_HELP)),
+        0 => Err(problems.add(
+            span,
+            "this node has no heartbeat link, so the others could not hear it",
+            LINKS_HELP,
+        )),
         1..=MAX_LINKS => Ok(At { value: links?, span }),
         count => {
-            let what = format!("{count} links are too many");
+            let what = format!("there are too many links ({count})");
             Err(problems.add(span, what, format!("use 1 to {MAX_LINKS}")))
         }
     }
@@ -337,9 +348,9 @@ impl NodeSpec {
             count => format!("{count} links"),
         };
         if self.links.value.len() != other.links.value.len() {
-            let what = format!("{} has {}, {} has {}", other.name, count(other), self.name, count(self));
-            let help =
-                "give all nodes as many: the first link of one talks to the first of each other, and so on";
+            let what = format!("{} has {}, but {} has {}", other.name, count(other), self.name, count(self));
+            let help = "give all nodes the same number of links; the first links of all nodes exchange \
+                        heartbeats, and so on";
             return Err(problems.add_collision(other.links.span, self.links.span, what, help));
         }
 
@@ -348,8 +359,11 @@ impl NodeSpec {
             if link.value.is_ipv4() == peer.value.is_ipv4() {
                 return Ok(());
             }
-            let what = format!("{} cannot talk to {}, of the other family", peer.value, link.value);
-            let help = "at the same place in `links`, all nodes have IPv4 or all have IPv6";
+            let what = format!(
+                "{} cannot exchange heartbeats with {}, which has another address family",
+                peer.value, link.value
+            );
+            let help = "use only IPv4 or only IPv6 at the same position in the `links` of all nodes";
             Err(problems.add_collision(peer.span, link.span, what, help))
         }))
     }

@@ -215,7 +215,7 @@ impl VirtualService {
     pub(crate) fn warnings(&self) -> Vec<Diagnostic> {
         let mut warnings = Vec::new();
         if self.all_monitors().any(accepts_any_certificate) {
-            let what = "verify = false: whoever answers for a realserver is believed";
+            let what = "with verify = false, the monitor trusts any host that answers for a realserver";
             warnings.push(self.warning(what, "").into_advice());
         }
         if self.realservers.iter().any(|realserver| self.has_only_agents(realserver)) {
@@ -236,14 +236,16 @@ impl VirtualService {
         {
             let help = if minimum <= 100 { format!("did you mean \"{minimum}%\"?") } else { String::new() };
             let what = format!(
-                "min_serving = {minimum} is not below the number of its realservers, {count}, so checks can remove none of them"
+                "min_serving = {minimum} is not below the number of realservers ({count}), so failed \
+                 checks can never remove one"
             );
             warnings.push(self.warning(what, help));
         }
 
         if let Some(endpoint) = self.one_packet_obstacle {
             let what = format!(
-                "`one_packet` is ignored, because {endpoint} is reached by NAT: IPVS would not translate its answers"
+                "`one_packet` is ignored, because {endpoint} uses NAT and IPVS would not translate its \
+                 answers"
             );
             warnings.push(self.warning(what, "use forward = \"dr\" or \"tun\", or write one_packet = \"always\" if realservers do not answer"));
         }
@@ -297,14 +299,15 @@ impl RoutedVip {
             let routed = format!("vip {} is routed", self.name);
             if scheduler.as_str() != "mh" {
                 let what = format!(
-                    "{routed}: connections break when routers choose another director, since only scheduler = \"mh\" selects \
-                     the same realserver on all of them, and this is {scheduler}"
+                    "{routed} and uses the scheduler {scheduler}, so connections break when routers \
+                     choose another director; only scheduler = \"mh\" selects the same realserver on all \
+                     directors"
                 );
                 return Some(service.warning(what, ""));
             }
-            let what = format!("{routed}: each director remembers persistent clients for itself");
-            let help = "take `persistent` out, and write flags = [\"mh-fallback\"] to give all connections of a client the same \
-                        realserver";
+            let what = format!("{routed}, so each director remembers persistent clients separately");
+            let help = "remove `persistent`, and write flags = [\"mh-fallback\"] to give all connections of a \
+                        client the same realserver";
             service.definition.persistence.is_some().then(|| service.warning(what, help))
         };
         services.filter_map(warning).collect()
@@ -496,8 +499,8 @@ fn forwarding(section: &Section<'_>) -> Result<Forwarding, Reported> {
     }
     match (forwarding.method, forwarding.tunnel) {
         (Some(Method::Nat | Method::Dr) | None, Some(tunnel)) => {
-            let what = "`tunnel` means nothing without forward = \"tun\"";
-            Err(section.problems.add(tunnel.span, what, "add forward = \"tun\", or take `tunnel` out"))
+            let what = "`tunnel` has no effect without forward = \"tun\"";
+            Err(section.problems.add(tunnel.span, what, "add forward = \"tun\", or remove `tunnel`"))
         }
         _ => Ok(forwarding),
     }

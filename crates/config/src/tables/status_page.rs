@@ -62,7 +62,11 @@ impl StatusPage {
         let Some(files) = &self.certificate else {
             let is_exposed = self.credentials.is_some() && !self.listen.ip().is_loopback();
             return is_exposed.then(|| {
-                Diagnostic::warning(place, "the network can read the password", "add a `certificate`")
+                Diagnostic::warning(
+                    place,
+                    "without TLS, anyone on the network can read the password",
+                    "add a `certificate`",
+                )
             });
         };
         if let Err(error) = files.read() {
@@ -70,7 +74,7 @@ impl StatusPage {
         }
         let is_readable = fs::metadata(&files.key).is_ok_and(|key| key.mode() & 0o007 != 0);
         let help = format!("run `chmod o= {}`", shell_word(&files.key.to_string_lossy()));
-        is_readable.then(|| Diagnostic::warning(place, "everyone can read the private key", help))
+        is_readable.then(|| Diagnostic::warning(place, "all users can read the private key", help))
     }
 }
 
@@ -84,10 +88,16 @@ pub(crate) fn status_page(root: &Section<'_>, has_secrets: bool) -> Result<Optio
     let is_plain_http = matches!(certificate, Ok(None));
     let is_exposed = is_plain_http && listen.is_ok_and(|address| !address.ip().is_loopback());
     let token_file = section.optional("token_file", |value| {
-        let path = value::text(value, "name a file with tokens; a relative path begins where this file is")?;
+        let path = value::text(
+            value,
+            "name a file with tokens; a relative path starts in the directory of this file",
+        )?;
         if is_exposed {
             let help = "add a `certificate`, or listen at a loopback address such as 127.0.0.1";
-            return Err(Fault::new("`token_file` needs HTTPS, or the network could read the tokens", help));
+            return Err(Fault::new(
+                "`token_file` needs HTTPS; otherwise anyone on the network could read the tokens",
+                help,
+            ));
         }
         Ok(section.directory.path(path))
     });
@@ -124,7 +134,9 @@ fn listen(value: &DeValue<'_>) -> Result<SocketAddr, Fault> {
         return Err(Fault::new(format!("{address} has no port"), format!("write \"{example}\"")));
     }
     match text.parse::<SocketAddr>() {
-        Ok(address) if address.port() == 0 => Err(Fault::new("nobody would know port 0", HELP)),
+        Ok(address) if address.port() == 0 => {
+            Err(Fault::new("the status page needs a fixed port, not 0", HELP))
+        }
         Ok(address) => Ok(address),
         Err(_) => Err(Fault::new(format!("{} is not an address with a port", quoted(text)), HELP)),
     }
@@ -133,7 +145,7 @@ fn listen(value: &DeValue<'_>) -> Result<SocketAddr, Fault> {
 /// Reads the paths `certificate` and `key`. The files may be missing where the configuration is checked; without them, only the status page
 /// fails.
 fn certificate(section: &Section<'_>) -> Result<Option<CertificateFiles>, Reported> {
-    const HELP: &str = "name a PEM file; a relative path begins where this file is";
+    const HELP: &str = "name a PEM file; a relative path starts in the directory of this file";
     let path = |value| Ok(section.directory.path(value::text(value, HELP)?));
     let certificate = section.optional("certificate", path);
     let key = section.optional_at("key", path);
@@ -146,7 +158,7 @@ fn certificate(section: &Section<'_>) -> Result<Option<CertificateFiles>, Report
         (None, Some(key)) => {
             section.not_misspelt("certificate")?;
             let help = "add certificate = \"status.crt\"";
-            Err(section.problems.add(key.span, "`key` has no `certificate`", help))
+            Err(section.problems.add(key.span, "`key` needs a `certificate`", help))
         }
         (None, None) => Ok(None),
     }

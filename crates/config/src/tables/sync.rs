@@ -26,7 +26,7 @@ pub(crate) fn sync(
 
     if cluster.is_none() {
         let what = "there is no other director with which to synchronise connections";
-        return Err(root.problems.add(enabled.span, what, "add a [cluster], or take [sync] out"));
+        return Err(root.problems.add(enabled.span, what, "add a [cluster], or remove [sync]"));
     }
     if let Some(VirtualService { name, .. }) = mixed_service(services) {
         let what =
@@ -51,8 +51,8 @@ pub(crate) fn mixed_service(services: &[VirtualService]) -> Option<&VirtualServi
 pub(crate) fn warning(services: &[VirtualService]) -> Option<Diagnostic> {
     let VirtualService { name, .. } = mixed_service(services)?;
     let what = format!(
-        "connections break when a vip moves: the kernel does not synchronise them while service {name} has realservers of \
-         another address family"
+        "connections break when a VIP moves, because the kernel does not synchronise them while service \
+         {name} has realservers of another address family"
     );
     Some(Diagnostic::warning(Place::File, what, "write enabled = false in [sync] if that is intended"))
 }

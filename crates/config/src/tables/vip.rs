@@ -161,7 +161,8 @@ impl Vip {
         };
         let monitor = self.monitors.iter().find(may_watch_program)?.name();
         let what = format!(
-            "`on_release` stops a program; if the monitor {monitor} watches that program, it fails on all other directors, and cannot move the vip"
+            "`on_release` stops a program; if the monitor {monitor} watches that program, it fails on \
+             every backup, and can never move the VIP"
         );
         let place = Place::Named(format!("vip {}", self.name));
         Some(Diagnostic::warning(place, what, "add owner_only = true to that monitor").into_advice())
@@ -171,7 +172,7 @@ impl Vip {
     pub(crate) fn warning(&self, nodes: &[Node]) -> Option<Diagnostic> {
         let mut directors = nodes.iter().filter(|node| node.role == Role::Director);
         let is_homeless = directors.all(|node| self.prefer.get(&node.name) == Some(&Score::NEG_INFINITY));
-        let what = "`prefer` says \"never\" of every director: nobody will own it";
+        let what = "`prefer` is \"never\" for every director, so none will own the VIP";
         is_homeless.then(|| Diagnostic::warning(Place::Named(format!("vip {}", self.name)), what, ""))
     }
 }
@@ -301,8 +302,8 @@ fn vip(
     all_vips: &[Section<'_>],
 ) -> Result<Vip, Reported> {
     if let Some(span) = section.key_span("withdraw_delay") {
-        let what = "only a routed vip has a route to withdraw";
-        return Err(section.problems.add(span, what, "take it out, or add routed = true"));
+        let what = "only a routed VIP has a route to withdraw";
+        return Err(section.problems.add(span, what, "remove it, or add routed = true"));
     }
     let interface = section.required("interface", "add interface = \"eth0\"", interface);
     let snat = nat::snat(section, &addresses);
@@ -353,7 +354,7 @@ fn vip(
 fn interface(value: &DeValue<'_>) -> Result<Interface, Fault> {
     if value.is_array() {
         let help = "if the names differ between directors, write \"auto\", or give the interfaces a common alternative name";
-        return Err(Fault::new("a vip has one interface", help));
+        return Err(Fault::new("a VIP can have only one interface", help));
     }
     value::interface(value)
 }
@@ -379,28 +380,32 @@ fn with(section: &Section<'_>, all_vips: &[Section<'_>]) -> Result<Option<Name>,
 
     let own_name = section.raw_text("name");
     if own_name == Some(name.as_str()) {
-        return Err(problems.add(span, "this is the vip's own name", "name another vip, or take `with` out"));
+        return Err(problems.add(
+            span,
+            "a VIP cannot be `with` itself",
+            "name another VIP, or remove `with`",
+        ));
     }
     if leader.get("routed").is_some_and(|routed| routed.get_ref().as_bool() == Some(true)) {
-        let what = format!("{name} is routed, and has no owner to stay with");
-        return Err(problems.add(span, what, "name a vip that is not routed, or take `with` out"));
+        let what = format!("{name} is routed, so it has no owner that another VIP could follow");
+        return Err(problems.add(span, what, "name a VIP that is not routed, or remove `with`"));
     }
     if let Some(next) = leader.raw_text("with").filter(|next| *next != name.as_str()) {
         let help = if own_name == Some(next) {
-            "take `with` out of one of the two".to_owned()
+            "remove `with` from one of the two".to_owned()
         } else {
             format!("write with = {}", quoted(next))
         };
-        return Err(problems.add(span, format!("{name} has `with` itself"), help));
+        return Err(problems.add(span, format!("{name} already follows another VIP through `with`"), help));
     }
 
     let misplaced = LEADER_KEYS.iter().filter_map(|key| Some((key, section.key_span(key)?)));
     check_all(misplaced.map(|(key, span)| {
-        let what = format!("this vip stays with {name}, so it has no `{key}` of its own");
+        let what = format!("this VIP stays with {name}, so it cannot have its own `{key}`");
         Err(problems.add(
             span,
             what,
-            format!("take it out, or move it to the vip {name}, where it applies to both"),
+            format!("remove it, or move it to the VIP {name}, where it applies to both"),
         ))
     }))?;
     Ok(Some(name))
@@ -410,8 +415,8 @@ fn with(section: &Section<'_>, all_vips: &[Section<'_>]) -> Result<Option<Name>,
 fn check_count(vips: &[Section<'_>], cluster: &ClusterContext) -> Result<(), Reported> {
     match vips.get(MAX_VIPS) {
         Some(vip) if cluster.has_cluster()? => {
-            let what = format!("a cluster has {MAX_VIPS} vips at most, and here are {}", vips.len());
-            let help = "put addresses that move together into one vip, or make two clusters";
+            let what = format!("a cluster can have at most {MAX_VIPS} VIPs, but this one has {}", vips.len());
+            let help = "put addresses that move together into one VIP, or make two clusters";
             Err(vip.problems.add(vip.span, what, help))
         }
         _ => Ok(()),
@@ -427,7 +432,10 @@ fn check_id(
 ) -> Result<(), Reported> {
     match ids.claim(VipId::of(name.as_str()), section.span) {
         Err(earlier) if cluster.has_cluster()? => {
-            let what = format!("directors could not tell {name} from another vip: the two names hash alike");
+            let what = format!(
+                "the name {name} has the same hash as the name of another VIP, so directors could not \
+                 tell them apart"
+            );
             Err(section.problems.add_collision(section.span, earlier, what, "give one of them another name"))
         }
         _ => Ok(()),
@@ -445,15 +453,15 @@ fn addresses<T: Copy + Into<IpNet>>(
     let problems = section.problems;
     let values = section.list("addresses", HELP)?;
     if values.is_empty() {
-        return Err(problems.add(section.key_or_table_span("addresses"), "this vip has no address", HELP));
+        return Err(problems.add(section.key_or_table_span("addresses"), "this VIP has no address", HELP));
     }
     collect_all(values.iter().map(|value| {
         let At { value, span } = read(problems, value, reader)?;
         let address = value.into().addr();
         cluster.check_vip_address(problems, At { value: address, span })?;
         taken.claim(address, span).map_err(|earlier| {
-            let what = format!("{address} is already the address of a vip");
-            problems.add_collision(span, earlier, what, "take one of the two out")
+            let what = format!("{address} is already the address of a VIP");
+            problems.add_collision(span, earlier, what, "remove one of them")
         })?;
         Ok(value)
     }))
@@ -466,8 +474,8 @@ fn check_placement_keys(section: &Section<'_>, cluster: &ClusterContext) -> Resu
         if cluster.has_cluster()? {
             return Ok(());
         }
-        let what = format!("without a [cluster] there is nothing to choose by `{key}`");
-        Err(section.problems.add(span, what, "take it out, or add [cluster]"))
+        let what = format!("`{key}` has no effect without a [cluster]");
+        Err(section.problems.add(span, what, "remove it, or add [cluster]"))
     }))
 }
 
@@ -475,8 +483,9 @@ fn prefer(section: &Section<'_>, cluster: &ClusterContext) -> Result<BTreeMap<Na
     let scores = section.entries("prefer", "write prefer = { lb1 = 200 }")?;
     collect_all(scores.map(|(name, value)| {
         if let Some(rest) = dotted_rest(value.get_ref()) {
-            let help = format!("put the name in quotes: {}", quoted(&format!("{}.{rest}", name.get_ref())));
-            return Err(section.problems.add(name.span().into(), "in TOML, a dot divides this name", help));
+            let help =
+                format!("put the name in quotes, as in {}", quoted(&format!("{}.{rest}", name.get_ref())));
+            return Err(section.problems.add(name.span().into(), "TOML splits this name at its dot", help));
         }
         let node = cluster.director(section.problems, name.get_ref(), name.span().into());
         let score = read(section.problems, value, score);
@@ -498,12 +507,12 @@ fn score(value: &DeValue<'_>) -> Result<Score, Fault> {
     match value {
         DeValue::Integer(integer) => match i32::from_str_radix(integer.as_str(), integer.radix()) {
             Ok(number) if (min..=max).contains(&number) => Ok(Score::new(number)),
-            _ => Err(Fault::new("this is out of range", HELP)),
+            _ => Err(Fault::new("this number is out of range", HELP)),
         },
         DeValue::String(text) => match text.as_ref() {
             "always" => Ok(Score::INFINITY),
             "never" => Ok(Score::NEG_INFINITY),
-            other => Err(Fault::new(format!("{} is not known here", quoted(other)), HELP)),
+            other => Err(Fault::new(format!("{} is not a valid choice", quoted(other)), HELP)),
         },
         other => Err(Fault::new(wrong_type("a score", other), HELP)),
     }
@@ -511,11 +520,12 @@ fn score(value: &DeValue<'_>) -> Result<Score, Fault> {
 
 /// Reads `stickiness`. A negative score is refused, because the VIP would keep leaving every new owner.
 fn stickiness(value: &DeValue<'_>) -> Result<Score, Fault> {
-    const HELP: &str = "use 0 to fail back, up to 1000000 or \"always\" to stay";
+    const HELP: &str = "use 0 to fail back, or up to 1000000 or \"always\" to stay on the present owner";
     match score(value) {
-        Ok(score) if score < Score::default() => {
-            Err(Fault::new("the vip would leave each director that it comes to", HELP))
-        }
+        Ok(score) if score < Score::default() => Err(Fault::new(
+            "with a negative stickiness, the VIP would leave each director as soon as it arrives",
+            HELP,
+        )),
         Ok(score) => Ok(score),
         Err(fault) => Err(Fault::new(fault.what, HELP)),
     }

@@ -151,7 +151,7 @@ fn proposed_times_are_valid() {
     for (keys, proposed) in table {
         let report = Config::parse(Path::new("f"), file(&format!("{NODES}\n{keys}")).as_bytes());
         let report = report.unwrap_err().with_excerpts(false).to_string();
-        assert!(report.contains(&format!("use \"{proposed}\", or take it out")), "{report}");
+        assert!(report.contains(&format!("use \"{proposed}\", or remove it")), "{report}");
         let (key, _) = keys.rsplit_once('=').unwrap();
         assert!(parse(&file(&format!("{NODES}\n{key}= '{proposed}'"))).is_ok(), "{proposed}");
     }
@@ -161,16 +161,22 @@ fn proposed_times_are_valid() {
 fn times_that_contradict_each_other_are_refused() {
     // (keys, error)
     let table = [
-        ("keepalive = '9ms'", "this is too short"),
-        ("deadtime = '61s'", "this is too long"),
-        ("deadtime = '400ms'", "a deadtime of 400ms is not more than twice the keepalive of 200ms: one lost"),
-        ("keepalive = '500ms'", "a deadtime of 1s is not more than twice the keepalive of 500ms: one lost"),
+        ("keepalive = '9ms'", "this duration is too short"),
+        ("deadtime = '61s'", "this duration is too long"),
+        (
+            "deadtime = '400ms'",
+            "a deadtime of 400ms is not more than twice the keepalive of 200ms, so one lost",
+        ),
+        (
+            "keepalive = '500ms'",
+            "a deadtime of 1s is not more than twice the keepalive of 500ms, so one lost",
+        ),
         (
             "warntime = '199ms'",
             "a warntime of 199ms is not between the keepalive of 200ms and the deadtime of 1s",
         ),
         ("warntime = '1s'", "a warntime of 1s is not between the keepalive of 200ms and the deadtime of 1s"),
-        ("initdead = '999ms'", "this is shorter than the deadtime of 1s"),
+        ("initdead = '999ms'", "initdead is shorter than the deadtime of 1s"),
     ];
     for (keys, expected) in table {
         let refusal = refusal(&file(&format!("{NODES}\n{keys}")));
@@ -184,12 +190,15 @@ fn a_cluster_without_two_nodes_or_a_director_is_refused() {
         |name: &str, role| format!("{{ name = '{name}', links = ['192.0.2.1{name}'], role = '{role}' }}");
     let nodes = |nodes: &[String]| file(&format!("nodes = [{}]", nodes.join(", ")));
     let witnesses = [node("1", "witness"), node("2", "witness")];
-    assert_eq!(refusal(&nodes(&[])), "a cluster of 0 is none");
-    assert_eq!(refusal(&nodes(&[node("1", "director")])), "a cluster of 1 is none");
-    assert_eq!(refusal(&nodes(&witnesses)), "all nodes are witnesses: none may own a vip");
+    assert_eq!(refusal(&nodes(&[])), "a cluster needs at least 2 nodes, but this one has 0");
+    assert_eq!(
+        refusal(&nodes(&[node("1", "director")])),
+        "a cluster needs at least 2 nodes, but this one has 1"
+    );
+    assert_eq!(refusal(&nodes(&witnesses)), "all nodes are witnesses, so none can own a VIP");
     // A VIP that prefers an invalid node is not a second problem.
     let preferred = format!("{}prefer = {{ 1 = 1 }}\n", nodes(&witnesses));
-    assert_eq!(refusal(&preferred), "all nodes are witnesses: none may own a vip");
+    assert_eq!(refusal(&preferred), "all nodes are witnesses, so none can own a VIP");
     let [witness, _] = witnesses;
     assert!(parse(&nodes(&[node("3", "director"), witness])).is_ok());
 }
@@ -214,7 +223,7 @@ fn a_declaration_that_exceeds_the_document_size_is_refused() {
     };
     assert!(parse(&addresses(3000)).is_ok());
     let refusal = refusal(&addresses(5000));
-    assert!(refusal.starts_with("directors share at most 65536 bytes about nodes and vips"), "{refusal}");
+    assert!(refusal.ends_with("but directors can share at most 65536"), "{refusal}");
     let alone = addresses(5000).replace(&file(NODES).replace(super::VIP, ""), "");
     assert!(parse(&alone).is_ok(), "a standalone director shares no document");
 }
@@ -258,11 +267,11 @@ fn a_gateway_is_a_third_host_and_no_risk() {
 
     let vip = config(TWO_NODES).vips[0].addresses[0].addr().to_string();
     for (keys, expected) in [
-        (with("192.0.2.22"), "192.0.2.22 is a link of a node"),
-        (with(&vip), "is the gateway of tie_break, and would move with the vip"),
-        (with("192.0.2.1") + "\nno_quorum_policy = 'freeze'", "the gateway cannot be the witness"),
+        (with("192.0.2.22"), "192.0.2.22 is a heartbeat link of a node"),
+        (with(&vip), "is the gateway of tie_break, and would move with the VIP"),
+        (with("192.0.2.1") + "\nno_quorum_policy = 'freeze'", "cannot be combined with a no_quorum_policy"),
         (format!("{TWO_NODES}\ntie_break = {{}}"), "tie_break has no `gateway`"),
-        (format!("{TWO_NODES}\ntie_break = 'gateway'"), "\"gateway\" is not known here"),
+        (format!("{TWO_NODES}\ntie_break = 'gateway'"), "\"gateway\" is not a valid choice"),
     ] {
         assert!(refusal(&file(&keys)).contains(expected), "{keys}");
     }
@@ -292,18 +301,21 @@ fn a_tie_break_needs_two_voters_and_a_ping_host() {
     assert_eq!(cluster(&keys).tie_break, Some(TieBreak::Ping));
     // (keys, error)
     let table = [
-        (format!("{TWO_NODES}\ntie_break = 'ping'"), "there is no ping host to break a tie"),
+        (format!("{TWO_NODES}\ntie_break = 'ping'"), "tie_break = \"ping\" needs a ping host"),
         (
             format!("{NODES}\ntie_break = 'ping'\n{ping}"),
-            "a tie is broken between two voters, and here are 3",
+            "tie_break is for a cluster with two voters, but this one has 3",
         ),
-        (format!("{NODES}\ntie_break = 'litsha21'\n{ping}"), "\"litsha21\" is not known here"),
+        (format!("{NODES}\ntie_break = 'litsha21'\n{ping}"), "\"litsha21\" is not a valid choice"),
         // Each of these is one problem, not two.
         (
             format!("{TWO_NODES}\ntie_break = 'ping'\npign.hosts = ['192.0.2.1']"),
             "[cluster] has no key \"pign\"",
         ),
-        (format!("{TWO_NODES}\ntie_break = 'ping'\nping.hosts = []"), "there is nothing to ping"),
+        (
+            format!("{TWO_NODES}\ntie_break = 'ping'\nping.hosts = []"),
+            "`hosts` is empty, so there is nothing to ping",
+        ),
         (format!("{TWO_NODES}\ntie_break = 'ping'\nping = {{}}"), "ping has no `hosts`"),
     ];
     for (keys, expected) in table {
@@ -317,7 +329,10 @@ fn only_nodes_with_ids_start_with_their_stored_version() {
     let key = "start_with_stored_version = true";
     assert!(!cluster(joined).start_with_stored_version);
     assert!(cluster(&format!("{joined}\n{key}")).start_with_stored_version);
-    assert!(refusal(&file(&format!("{NODES}\n{key}"))).starts_with("only a joined cluster"));
+    assert!(
+        refusal(&file(&format!("{NODES}\n{key}")))
+            .starts_with("start_with_stored_version needs a joined cluster")
+    );
 }
 
 #[test]
@@ -386,8 +401,8 @@ fn ping_hosts_and_their_keys_have_limits() {
         format!("{NODES}\nping.hosts = [{}]", hosts.join(", "))
     };
     assert_eq!(cluster(&hosts(16)).ping.unwrap().hosts.len(), 16);
-    assert_eq!(refusal(&file(&hosts(17))), "17 ping hosts are too many");
-    assert_eq!(refusal(&file(&format!("{}\nping.dampen = '121s'", hosts(1)))), "this is too long");
+    assert_eq!(refusal(&file(&hosts(17))), "there are too many ping hosts (17)");
+    assert_eq!(refusal(&file(&format!("{}\nping.dampen = '121s'", hosts(1)))), "this duration is too long");
     assert_eq!(refusal(&file(&format!("{}\nping.multiplier = 0", hosts(1)))), "0 is out of range");
     assert_eq!(
         cluster(&format!("{}\nping.multiplier = 1_000_000", hosts(1))).ping.unwrap().multiplier,
@@ -422,11 +437,11 @@ fn a_cluster_has_at_most_64_vips_with_distinct_hashes() {
     let alone = |count: u8| -> String { (1..count).map(|host| vip(&format!("v{host}"), host)).collect() };
     let text = |count| format!("{}{}", file(NODES), alone(count));
     assert_eq!(parse(&text(64)).unwrap().vips.len(), 64);
-    assert_eq!(refusal(&text(65)), "a cluster has 64 vips at most, and here are 65");
+    assert_eq!(refusal(&text(65)), "a cluster can have at most 64 VIPs, but this one has 65");
     assert_eq!(parse(&format!("{}{}", super::VIP, alone(65))).unwrap().vips.len(), 65);
 
     let alike = format!("{}{}", vip("vip70645", 1), vip("vip77350", 2));
-    let expected = "directors could not tell vip77350 from another vip: the two names hash alike";
+    let expected = "the name vip77350 has the same hash as the name of another VIP, so directors could not tell them apart";
     assert_eq!(refusal(&format!("{}{alike}", file(NODES))), expected);
     assert!(parse(&alike).is_ok());
 }
@@ -444,15 +459,22 @@ fn risky_settings_cause_warnings() {
     // (keys, beginnings of the warnings)
     let table: [(&str, &[&str]); 9] = [
         (NODES, &[]),
-        (single, &["a single heartbeat link: "]),
-        (&four, &["4 voters: split in halves, "]),
+        (single, &["the nodes have only one heartbeat link; "]),
+        (&four, &["4 voters survive no more failures "]),
         (
             TWO_NODES,
-            &["two voters: when one of them dies, the other has no majority and gives up its vips; "],
+            &["the cluster has two voters; when one of them dies, the other has no majority and gives \
+               up its VIPs; "],
         ),
-        (&format!("{TWO_NODES}\n{ping}"), &["tie_break = \"ping\": "]),
-        (&format!("{NODES}\nno_quorum_policy = 'freeze'"), &["no_quorum_policy = \"freeze\" is unsafe: "]),
-        (&format!("{NODES}\nno_quorum_policy = 'ignore'"), &["no_quorum_policy = \"ignore\" is unsafe: "]),
+        (&format!("{TWO_NODES}\n{ping}"), &["with tie_break = \"ping\", "]),
+        (
+            &format!("{NODES}\nno_quorum_policy = 'freeze'"),
+            &["no_quorum_policy = \"freeze\" is unsafe, because "],
+        ),
+        (
+            &format!("{NODES}\nno_quorum_policy = 'ignore'"),
+            &["no_quorum_policy = \"ignore\" is unsafe, because "],
+        ),
         (
             &format!("{NODES}\ndeadtime = '799ms'"),
             &["a deadtime of 799ms is less than four times ", "a warntime of 399ms is less than twice "],
@@ -520,15 +542,15 @@ fn a_witness_declares_the_same_monitors_and_groups_as_a_director() {
 fn monitors_and_groups_that_cannot_work_are_refused() {
     let nine = format!("monitor = [{}]", "{ type = 'process', name = 'db' }, ".repeat(9));
     for (a, b, expected) in [
-        ("with = 'a'", "", "own name"),
+        ("with = 'a'", "", "`with` itself"),
         ("with = 'wbe'", "", "wbe"),
         ("with = 'r'", "", "r is routed"),
-        ("with = 'b'", "with = 'web'", "b has `with` itself"),
-        ("with = 'b'\nstickiness = 1", "", "no `stickiness` of its own"),
+        ("with = 'b'", "with = 'web'", "b already follows another VIP through `with`"),
+        ("with = 'b'\nstickiness = 1", "", "cannot have its own `stickiness`"),
         ("monitor = 'tcp'", "", "needs an address and a port"),
-        ("monitor = { type = 'tcp', address = '192.0.2.1', port = 1 }", "", "reaches its owner"),
+        ("monitor = { type = 'tcp', address = '192.0.2.1', port = 1 }", "", "reaches only its owner"),
         ("monitor = { type = 'idle', address = '::1', port = 1, required = true }", "", "cannot be required"),
-        (&nine, "", "8 monitors at most"),
+        (&nine, "", "at most 8 monitors"),
     ] {
         let refusal = refusal(&two_vips(a, b));
         assert!(refusal.contains(expected), "{refusal}");
@@ -589,10 +611,10 @@ fn ambiguous_ids_and_keys_are_refused() {
 #[test]
 fn wrong_routes_rules_and_assignments_are_explained() {
     for (keys, expected) in [
-        ("routes = [{ to = 'default' }]", "the family of this default route"),
+        ("routes = [{ to = 'default' }]", "lvsd cannot tell whether this default route"),
         ("routes = [{ to = '10.0.0.0/8', via = 'fe80::1' }]", "cannot have the address fe80::1"),
-        ("routes = [{ to = '10.0.0.1/8' }]", "is an address in a network"),
-        ("routes = [{ to = '10.0.0.0/8', onlink = true }]", "describes a gateway"),
+        ("routes = [{ to = '10.0.0.1/8' }]", "has host bits set"),
+        ("routes = [{ to = '10.0.0.0/8', onlink = true }]", "needs a gateway"),
         ("routes = [{ to = '10.0.0.0/8' }, { to = '10.0.0.0/8', via = '192.0.2.9' }]", "already has a route"),
         ("routes = [{ to = '10.0.0.0/8', table = 255 }]", "belongs to the kernel"),
         ("rules = [{ from = '192.0.2.80', table = 'uplink' }]", "names of tables"),

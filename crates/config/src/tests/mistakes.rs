@@ -24,8 +24,8 @@ fn a_service_that_cannot_work_gets_a_warning() {
         (udp, "10.0.0.1", "['udp', 'tcp']", "connects by TCP"),
         (udp, "10.0.0.1", "'ping'", ""),
         ("53\nprotocol = ['tcp', 'udp']", "10.0.0.1", "'tcp'", ""),
-        ("80", "10.0.0.1", &exec("'/bin/true', '-H', '$HOST'"), "nothing expands"),
-        ("80", "10.0.0.1", &exec("'/bin/true', 'http://${host}/'"), "nothing expands"),
+        ("80", "10.0.0.1", &exec("'/bin/true', '-H', '$HOST'"), "lvsd does not expand"),
+        ("80", "10.0.0.1", &exec("'/bin/true', 'http://${host}/'"), "lvsd does not expand"),
         ("80", "10.0.0.1", &exec("'/bin/true', '^ok$', 'a$B'"), ""),
         ("80", "10.0.0.1", &exec("'/bin/sh', '-ec', 'test $PATH'"), ""),
     ];
@@ -51,14 +51,17 @@ fn an_error_names_the_correction() {
         (format!("{VIP}\n{keys}"), "a line [[service]]"),
         (
             valid.replace("'10.0.0.1'", "{ address = '10.0.0.1', name = 'a', name = 'b' }"),
-            "take one of the two out",
+            "remove one of them",
         ),
         (format!("{valid}[monitor]\ntype = 'http'"), "[service.monitor]"),
         (valid.replace("'tcp'", r#"{ type = "tcp", matches = "\d+" }"#), "use single quotes"),
-        (format!("{VIP}prefer = {{ lb1.example.com = 200 }}\n{cluster}"), "quotes: \"lb1.example.com\""),
+        (
+            format!("{VIP}prefer = {{ lb1.example.com = 200 }}\n{cluster}"),
+            "quotes, as in \"lb1.example.com\"",
+        ),
         (valid.replace("80", "80 ; web"), "comments begin with `#`"),
         (valid.replace("'tcp'", "'tcp' // web"), "comments begin with `#`"),
-        (valid.replace("'tcp'", "tcp # a; b"), "it stands in quotes"),
+        (valid.replace("'tcp'", "tcp # a; b"), "put text in quotes"),
         (format!("```toml\n{valid}"), "Markdown"),
     ];
     for (text, expected) in table {

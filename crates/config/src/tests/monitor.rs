@@ -286,8 +286,8 @@ fn a_password_file_must_be_private_and_have_one_line() {
         (b"secret", 0o600, Ok("secret")),
         (b"secret\n", 0o400, Ok("secret")),
         (b" se cr\xc3\xa9t:\r\n", 0o600, Ok(" se cr\u{e9}t:")),
-        (b"secret\n", 0o640, Err("\"password\" is open to others than its owner")),
-        (b"secret\n", 0o604, Err("\"password\" is open to others than its owner")),
+        (b"secret\n", 0o640, Err("users other than its owner can access \"password\"")),
+        (b"secret\n", 0o604, Err("users other than its owner can access \"password\"")),
         (b"", 0o600, Err("\"password\" is empty")),
         (b"\n", 0o600, Err("\"password\" is empty")),
         (b"two\nlines\n", 0o600, Err("\"password\" is not one line of text")),
@@ -404,13 +404,13 @@ fn only_circular_dependencies_are_refused() {
 fn a_monitor_through_the_vip_needs_an_answer_from_an_address_of_the_service() {
     let web = "address = '192.0.2.1'\nport = 80";
     let table = [
-        (web, "type = 'ping'", "cannot go through the vip"),
+        (web, "type = 'ping'", "cannot go through the VIP"),
         (web, "type = 'udp'", "expects no answer"),
-        (web, "type = 'tcp', interface = 'eth0'", "IPVS chooses the interface"),
+        (web, "type = 'tcp', interface = 'eth0'", "IPVS chooses it"),
         (web, "type = 'tcp', address = '192.0.2.2'", "uses each address of"),
-        (web, "type = 'tcp', source = 'fd00::1'", "fd00::1 is not of the family"),
+        (web, "type = 'tcp', source = 'fd00::1'", "fd00::1 has another address family"),
         ("address = 'none'", "type = 'tcp', port = 80", "has no address"),
-        ("address = '192.0.2.1'\nport = 0\npersistent = '1m'", "type = 'tcp'", "takes every port"),
+        ("address = '192.0.2.1'\nport = 0\npersistent = '1m'", "type = 'tcp'", "matches every port"),
         ("fwmark = 1", "type = 'tcp', port = 80", "has only a firewall mark"),
     ];
     for (keys, monitor, expected) in table {
@@ -436,7 +436,7 @@ fn a_policy_that_leaves_writers_on_a_replica_gets_a_warning() {
              monitor = {{ type = 'redis', role = '{role}' }}\n{policy}"
         );
         let warnings = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap().warnings();
-        assert_eq!(warnings.iter().filter(|it| it.message.contains("to a replica")).count(), count, "{text}");
+        assert_eq!(warnings.iter().filter(|it| it.message.contains("a replica")).count(), count, "{text}");
     }
 }
 
@@ -469,10 +469,10 @@ fn only_one_of_host_and_sni_gets_a_warning() {
 fn keys_that_defeat_each_other_are_refused() {
     let cases = [
         ("type = 'tls', verify_name = false", "add `ca`"),
-        ("type = 'tls', verify = false, verify_name = true", "`verify_name` means nothing"),
+        ("type = 'tls', verify = false, verify_name = true", "`verify_name` has no effect"),
         ("type = 'redis', verify_name = false", "no effect without TLS"),
-        ("type = 'redis', role = 'replica', min_replicas = 1", "concerns only a primary"),
-        ("type = 'postgresql', user = 'u', role = 'primary', login_only = true", "exclude each other"),
+        ("type = 'redis', role = 'replica', min_replicas = 1", "applies only to a primary"),
+        ("type = 'postgresql', user = 'u', role = 'primary', login_only = true", "cannot be used together"),
     ];
     for (keys, expected) in cases {
         let report = parse_with_monitor(keys).unwrap_err();

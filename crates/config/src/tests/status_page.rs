@@ -38,7 +38,7 @@ fn unusable_certificates_and_readable_secrets_cause_warnings() {
     let table = [
         ("192.0.2.1", "certificate = 'status.crt'\nkey = 'status.key'", None),
         ("192.0.2.1", "certificate = 'both.pem'", None),
-        ("192.0.2.1", "certificate = 'open.pem'", Some("everyone can read the private key")),
+        ("192.0.2.1", "certificate = 'open.pem'", Some("all users can read the private key")),
         ("192.0.2.1", "certificate = 'status.crt'", Some("status.crt has no private key")),
         ("192.0.2.1", "certificate = 'status.key'", Some("status.key has no certificate")),
         ("192.0.2.1", "certificate = 'damaged.crt'\nkey = 'status.key'", Some("damaged.crt is damaged")),

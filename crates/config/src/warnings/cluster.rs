@@ -56,8 +56,8 @@ impl Config {
             }
             if vip.monitors.iter().any(|monitor| monitor.required && !monitor.stateless) {
                 warn(
-                    "it has a required monitor, so a director acquires it only while the other director runs, \
-                     unless that monitor has stateless = true"
+                    "the VIP has a required monitor, so a director acquires it only while the other \
+                     director runs, unless that monitor has stateless = true"
                         .to_owned(),
                 );
             }
@@ -94,7 +94,7 @@ impl Cluster {
     }
 
     fn single_link(&self) -> Option<Diagnostic> {
-        let what = "a single heartbeat link: when it fails, directors that live count as dead";
+        let what = "the nodes have only one heartbeat link; if it fails, running directors count as dead";
         let help = if self.has_ids {
             let operands: Vec<_> = self.nodes.iter().map(|node| format!("{}=ADDRESS", node.name)).collect();
             format!(
@@ -116,36 +116,42 @@ impl Cluster {
     fn quorum_warning(&self, risk: QuorumRisk) -> Diagnostic {
         let unsafe_policy = |action| {
             let what = format!(
-                "no_quorum_policy = \"{}\" is unsafe: a director without a majority {action}: two may answer at once",
+                "no_quorum_policy = \"{}\" is unsafe, because a director without a majority {action}; \
+                 two directors may then answer for a VIP",
                 self.policy.name()
             );
-            Diagnostic::warning(Place::File, what, "\"stop\" is safe")
+            Diagnostic::warning(Place::File, what, "use \"stop\", which is safe")
         };
         match risk {
             QuorumRisk::Freeze => {
-                unsafe_policy("keeps its vips, which the majority may have given to another")
+                unsafe_policy("keeps its VIPs, which the majority may have given to another")
             }
-            QuorumRisk::Ignore => {
-                unsafe_policy("takes all vips that it misses, as do those that it does not hear")
-            }
+            QuorumRisk::Ignore => unsafe_policy("takes all VIPs whose owner it does not hear"),
             QuorumRisk::EvenVoters(_) if self.tie_break.is_some() => {
-                let what = "tie_break = \"ping\": when both nodes reach the ping hosts and not each other, two directors may answer \
-                            at once";
-                Diagnostic::warning(Place::File, what, "a third node with role = \"witness\" is safe")
+                let what = "with tie_break = \"ping\", two directors may answer for a VIP when both reach the \
+                            ping hosts but not each other";
+                Diagnostic::warning(
+                    Place::File,
+                    what,
+                    "add a third node with role = \"witness\", which is safe",
+                )
             }
             QuorumRisk::EvenVoters(2) => {
                 let action = match self.policy {
-                    NoQuorumPolicy::Stop => "gives up its vips",
+                    NoQuorumPolicy::Stop => "gives up its VIPs",
                     NoQuorumPolicy::Freeze => "takes none",
-                    NoQuorumPolicy::Ignore => "takes all, safe or not",
+                    NoQuorumPolicy::Ignore => "takes all VIPs, even if the other still has them",
                 };
-                let what =
-                    format!("two voters: when one of them dies, the other has no majority and {action}");
+                let what = format!(
+                    "the cluster has two voters; when one of them dies, the other has no majority \
+                     and {action}"
+                );
                 Diagnostic::warning(Place::File, what, "add a third node with role = \"witness\"")
             }
             QuorumRisk::EvenVoters(even) => {
                 let what = format!(
-                    "{even} voters: split in halves, neither has a majority, and they survive no more deaths than {} would",
+                    "{even} voters survive no more failures than {} would, and if the network splits \
+                     them in halves, neither half has a majority",
                     even - 1
                 );
                 Diagnostic::warning(Place::File, what, "add a node with role = \"witness\"")
@@ -168,8 +174,8 @@ impl Cluster {
 
         if self.deadtime < self.keepalive * 4 {
             let what = format!(
-                "a deadtime of {deadtime} is less than four times the keepalive of {keepalive}: after a few lost heartbeats a node \
-                 counts as dead"
+                "a deadtime of {deadtime} is less than four times the keepalive of {keepalive}, so a few \
+                 lost heartbeats cause a failover"
             );
             if self.keepalive > MAX_SAFE_KEEPALIVE {
                 warn("keepalive", what, format!("use a keepalive of {} or less", Time(MAX_SAFE_KEEPALIVE)));
@@ -179,21 +185,23 @@ impl Cluster {
         }
         if self.warntime < self.keepalive * 2 {
             let what = format!(
-                "a warntime of {warntime} is less than twice the keepalive of {keepalive}: each lost heartbeat is reported"
+                "a warntime of {warntime} is less than twice the keepalive of {keepalive}, so each lost \
+                 heartbeat causes a warning"
             );
             warn("warntime", what, at_least(self.keepalive * 2));
         }
         // The margin of `initdead` is 2 %, because the clock of each node may drift by 1 %.
         if self.initdead < self.deadtime + self.deadtime / 50 {
             let what = format!(
-                "an initdead of {initdead} is hardly more than the deadtime of {deadtime}: clocks that differ use it up"
+                "an initdead of {initdead} is barely longer than the deadtime of {deadtime}, which \
+                 leaves no margin for clocks that run at different speeds"
             );
             warn("initdead", what, at_least(self.deadtime * 2));
         }
         if let Some(ping) = self.ping.as_ref().filter(|ping| ping.dampen <= self.deadtime) {
             let what = format!(
-                "a dampen of {} is not more than the deadtime of {deadtime}: VIPs move because of a ping host before a node \
-                 counts as dead",
+                "a dampen of {} is not longer than the deadtime of {deadtime}, so VIPs move because of a \
+                 ping host before a node counts as dead",
                 Time(ping.dampen)
             );
             warn("ping", what, at_least(self.deadtime * 2));

@@ -107,7 +107,8 @@ impl SeparateGateway<'_> {
 
     pub(crate) fn warning(&self) -> Diagnostic {
         let what = format!(
-            "vip {} can be on another director than vip {}: if it is the gateway of the realservers, clients then get no answer",
+            "vip {} can be on another director than vip {}; if it is the gateway of the realservers, \
+             clients then get no answer",
             self.gateway.name, self.vip.name
         );
         self.service.warning(what, self.remedy())

@@ -29,19 +29,20 @@ impl VirtualService {
             .any(|monitor| matches!(&monitor.check, Check::Exec(exec) if expects_expansion(exec)))
         {
             misfits.insert((
-                "nothing expands variables such as $HOST in `command`",
-                "take it out: lvsd adds the realserver's address as the last argument",
+                "lvsd does not expand variables such as $HOST in `command`",
+                "remove the variable; lvsd adds the realserver's address as the last argument",
             ));
         }
         if !self.ids.is_empty() && self.all_monitors().any(demands_primary) {
             if self.policy.on_failure == OnFailure::Quiesce {
                 misfits.insert((
-                    "a former primary is quiesced, so its writers stay connected to a replica",
+                    "a former primary is only quiesced, so writers stay connected to it although it is \
+                     now a replica",
                     "write on_failure = \"remove\"",
                 ));
             }
             if !matches!(self.policy.min_serving, MinServing::Count(0) | MinServing::Percent(0)) {
-                misfits.insert(("`min_serving` can send writers to a replica", "take it out"));
+                misfits.insert(("`min_serving` can send writers to a replica", "remove it"));
             }
         }
         self.loopback_warning()
@@ -60,7 +61,8 @@ impl VirtualService {
             .filter(|realserver| realserver.destination.forward == Forward::Masquerade);
         let endpoint = by_nat.find(|realserver| realserver.endpoint.address().is_loopback())?.endpoint;
         let what = format!(
-            "NAT cannot forward to the loopback address {endpoint}: checks pass, but clients get no answer"
+            "NAT cannot forward to the loopback address {endpoint}, so checks pass but clients get no \
+             answer"
         );
         Some(self.warning(what, "write the director's own address, and let the server listen there"))
     }

@@ -35,15 +35,17 @@ impl Config {
                 .find_map(|source| Some((direct.with_address(service, source).pop_first()?, source)))?;
             let what = if service.source_addresses.contains(&source) {
                 format!(
-                    "realserver {server} cannot answer: `source_nat` uses {source}, which that machine has itself for direct routing or a tunnel"
+                    "realserver {server} cannot answer, because `source_nat` uses {source}, which that \
+                     machine also has for direct routing or a tunnel"
                 )
             } else {
                 format!(
-                    "the connections to {server} cannot survive a move: that realserver has {source} itself for direct routing or a tunnel, \
-                     so `source_nat` uses an address that stays on the owner"
+                    "connections to {server} cannot survive a move; that realserver has {source} for \
+                     direct routing or a tunnel, so `source_nat` uses an address that stays on the owner"
                 )
             };
-            let help = "add a [[vip]] with a free address that is `with` the service's vip, and name that address in `source_addresses`";
+            let help = "add a [[vip]] with a free address that is `with` the service's VIP, and name that \
+                        address in `source_addresses`";
             Some(service.warning(what, help).into_advice())
         };
         self.services.iter().filter(|service| service.source_nat).filter_map(warning).collect()
@@ -56,7 +58,8 @@ impl Config {
             service.realservers.iter().filter(|server| server.destination.forward == Forward::Masquerade);
         let director = by_nat.find_map(|server| self.director_at(server.endpoint.address()))?;
         let what = format!(
-            "director {} is also a realserver: with `source_nat`, its connections cannot survive a move from or to that director",
+            "director {} is also a realserver, so with `source_nat` its connections cannot survive a \
+             move from or to that director",
             director.name
         );
         let help =
@@ -75,7 +78,8 @@ impl Config {
         };
         let version = if family == Family::V4 { "IPv4" } else { "IPv6" };
         let what = format!(
-            "its {version} connections cannot survive a move: with `source_nat`, the realservers see an address that stays on the owner"
+            "the service's {version} connections cannot survive a move, because with `source_nat` the \
+             realservers see an address that stays on the owner"
         );
         Some(service.warning(what, help).into_advice())
     }
@@ -148,7 +152,9 @@ mod tests {
         };
         let chosen = "source_addresses = ['192.0.2.1']";
         assert!(
-            warning(chosen, "192.0.2.31").unwrap().contains("cannot answer: `source_nat` uses 192.0.2.1")
+            warning(chosen, "192.0.2.31")
+                .unwrap()
+                .contains("cannot answer, because `source_nat` uses 192.0.2.1")
         );
         assert!(warning("", "192.0.2.31").unwrap().contains("to 192.0.2.31 cannot survive a move"));
         assert_eq!(warning("", "192.0.2.32"), None);

@@ -32,7 +32,8 @@ fn service_obstacle(config: &Config, cib: &Cib, vip: &Vip, service: &VirtualServ
 
     if service.source_nat {
         return Some(format!(
-            "with `source_nat`, the realservers of {} see an address that stays on this owner",
+            "with `source_nat`, the realservers of {} see an address that does not move with the VIP; \
+             name a VIP in `source_addresses`",
             service.name
         ));
     }

@@ -86,7 +86,8 @@ impl Wire {
         let in_vip_network = usable_addresses().find(|address| address.net.contains(&server.ip()));
         let source = in_vip_network.or_else(|| usable_addresses().next()).with_context(|| {
             format!(
-                "{interface} has no address beside the vips from which a client could reach {server}; add one"
+                "{interface} has only VIPs, but the test client needs another address to reach {server}; \
+                 add one"
             )
         })?;
 
@@ -119,8 +120,8 @@ impl Wire {
 
     /// Reserves an unused source port until a reset is sent from that port.
     pub(super) fn reserve_port(&mut self) -> anyhow::Result<u16> {
-        let socket =
-            Socket::new(Domain::for_address(self.server), Type::STREAM, None).context("open a socket")?;
+        let socket = Socket::new(Domain::for_address(self.server), Type::STREAM, None)
+            .context("cannot open a socket")?;
         socket.attach_filter(&[DROP_ALL])?;
         let port =
             self.unused_ports.find(|port| socket.bind(&SocketAddr::new(self.source, *port).into()).is_ok());
@@ -133,9 +134,10 @@ impl Wire {
     pub(super) fn send(&mut self, segment: Segment) -> anyhow::Result<()> {
         // Ignore errors of the packet socket: a full queue drops the frame, as in any network.
         match self.owner {
-            Some(owner) if owner == self.mac => {
-                self.injector.inject(&self.frame(owner, segment)?).context("send a frame to this machine")?
-            }
+            Some(owner) if owner == self.mac => self
+                .injector
+                .inject(&self.frame(owner, segment)?)
+                .context("cannot send a frame to this machine")?,
             Some(owner) => {
                 let frame = self.frame(owner, segment)?;
                 let _ = self.sender.send(self.index, &frame);
@@ -201,7 +203,7 @@ fn read<T>(listener: &PacketListener, parse: fn(&[u8]) -> Option<T>) -> anyhow::
     let mut buffer = vec![0; 1 << 16];
     let mut parsed = Vec::new();
     for _ in 0..BATCH {
-        let Some(length) = listener.receive(&mut buffer).context("receive a frame")? else { break };
+        let Some(length) = listener.receive(&mut buffer).context("cannot receive a frame")? else { break };
         parsed.extend(buffer.get(..length).and_then(parse));
     }
     Ok(parsed)

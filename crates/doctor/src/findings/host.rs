@@ -30,7 +30,7 @@ pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
     let has_tcp = ids().any(|id| !matches!(id, ServiceId::Address { protocol: Protocol::Udp, .. }));
     if host.sysctl("ipv4/vs/conn_reuse_mode") == Some(0) && has_tcp {
         let (what, command) = match config.host.conn_reuse_mode {
-            Some(_) => ("[host] has conn_reuse_mode = 0; take it out", edit(config)),
+            Some(_) => ("[host] has conn_reuse_mode = 0; remove that line", edit(config)),
             None => {
                 ("net.ipv4.vs.conn_reuse_mode is 0", "sysctl -w net.ipv4.vs.conn_reuse_mode=1".to_owned())
             }
@@ -40,7 +40,7 @@ pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
 
     let forwarding = [(Family::V4, "ipv4/ip_forward"), (Family::V6, "ipv6/conf/all/forwarding")];
     if forwarding.iter().any(|(family, name)| host.sysctl(name) == Some(0) && uses_nat(config, *family)) {
-        let what = "NAT needs forwarding, but [host] has ip_forward = false; take it out";
+        let what = "NAT needs forwarding, but [host] has ip_forward = false; remove that line";
         findings.push(Code::ForwardingOff.finding("host", what, edit(config)));
     }
 
@@ -113,7 +113,9 @@ fn arp_ignore(config: &Config, host: &Host) -> Vec<Finding> {
     }
 
     let finding = |(interface, value): (&Interface, u32)| {
-        let what = format!("arp_ignore is {value}, so nobody answers ARP for its vips");
+        let what = format!(
+            "arp_ignore is {value}, so this machine does not answer ARP for the VIPs on the interface"
+        );
         let command =
             format!("sysctl -w net.ipv4.conf.all.arp_ignore=1 {}", setting(interface, "arp_ignore=1"));
         Code::ArpIgnore.finding(Object::Interface(interface.to_string()), what, command)

@@ -30,7 +30,10 @@ pub(crate) fn findings(status: &Status) -> Vec<Finding> {
         {
             let version =
                 if version.is_empty() { "an earlier release".to_owned() } else { truncated(version, 40) };
-            let what = format!("it runs {version}, and this director {}; finish the upgrade", status.version);
+            let what = format!(
+                "the node runs {version}, and this director runs {}; finish the upgrade",
+                status.version
+            );
             findings.push(Code::PeerVersion.finding(
                 object.clone(),
                 what,

@@ -21,8 +21,8 @@ fn finding(config: &Config, service: &Service, is_reported: fn(u32) -> bool) -> 
     let fullest = service.realservers.iter().max_by_key(|realserver| realserver.source_ports_used)?;
     let used = fullest.source_ports_used.filter(|used| is_reported(*used))?;
     let what = format!(
-        "source NAT uses {}% of its ports towards {}; add addresses to the vip and to source_addresses, as in \
-         docs/runbooks/source-ports.md",
+        "source NAT uses {}% of its ports towards {}; add addresses to the VIP and to source_addresses, \
+         as in docs/runbooks/source-ports.md",
         used.saturating_mul(100) / SOURCE_PORTS,
         fullest.name
     );

@@ -17,7 +17,7 @@ pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Fin
     let criterion = match (scheduler, service.first_ids.first()?) {
         // Firewall-mark services are exempt, since their packets can have many destination addresses.
         ("dh" | "lblc" | "lblcr", ServiceId::Address { .. }) => {
-            "the destination, which is the vip for all clients"
+            "the destination, which is the VIP for all clients"
         }
         ("fo", _) => "the highest weight",
         _ => return None,
@@ -52,7 +52,8 @@ pub(crate) fn unverified_paths(config: &Config, status: &Status, host: &Host) ->
     if !has_broken_path || !doubts_paths(config, status, host) {
         return None;
     }
-    let what = "no realserver answers through a vip: all lack it, or this director drops their answers";
+    let what = "no realserver answers through a VIP; either all of them lack the VIP, or this director drops \
+                their answers";
     Some(Code::PathsUnverified.finding("host", what, "lvsd doctor"))
 }
 

@@ -30,7 +30,8 @@ fn removed_routes() -> Finding {
     const DIRECTORY: &str = "/etc/systemd/networkd.conf.d";
     let [routes, rules] = FOREIGN_ROUTES;
     let what = format!(
-        "it deletes the routes and rules of vips, unless networkd.conf has {routes}=no and {rules}=no"
+        "systemd-networkd deletes the routes and rules of VIPs, unless networkd.conf has {routes}=no and \
+         {rules}=no"
     );
     // A reload does not read networkd.conf.
     let command = format!(
@@ -64,8 +65,8 @@ fn removed_addresses(interface: &str) -> Option<Finding> {
         "mkdir -p {0} && printf '[Network]\\nKeepConfiguration=static\\n' > {0}/lvsd.conf && networkctl reload",
         shell_word(&etc_directory.to_string_lossy())
     );
-    let what =
-        "systemd-networkd manages it without KeepConfiguration, so it removes the vips when it restarts";
+    let what = "systemd-networkd manages the interface without KeepConfiguration, so it removes the VIPs when \
+                it restarts";
     Some(Code::NetworkdRemovesVips.finding(Object::Interface(interface.to_string()), what, command))
 }
 

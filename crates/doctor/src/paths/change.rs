@@ -91,7 +91,8 @@ impl PathTest {
             Clients::Unknown if !do_probes_count => PathVerdict::Passed,
             Clients::Unknown if are_all_down => PathVerdict::Down,
             Clients::Unknown if is_nat => PathVerdict::Broken(
-                "their answers to checks, which plain NAT sends from 198.18.0.1 or 2001:2::1, do not return",
+                "their answers to the test client (198.18.0.1 or 2001:2::1) do not return through this \
+                 director",
             ),
             Clients::Unknown => PathVerdict::Broken("they answer only at their own addresses"),
         }

@@ -107,10 +107,14 @@ impl Explainer<'_> {
         let destination = first.headers_at(Checkpoint::Routing).map(|headers| headers.destination);
         let Some(to) = destination.filter(|destination| *destination != server) else {
             let (what, command) = match first.reached() {
-                Some(Checkpoint::Forward) => {
-                    ("routing forwards a client's packets past IPVS", self.show_routing())
-                }
-                _ => ("IPVS leaves a client's packets to this machine", "lvsd ipvs -L -n".to_owned()),
+                Some(Checkpoint::Forward) => (
+                    "the kernel routes a client's packets onward, so they never reach IPVS",
+                    self.show_routing(),
+                ),
+                _ => (
+                    "IPVS does not forward a client's packets, so this machine gets them itself",
+                    "lvsd ipvs -L -n".to_owned(),
+                ),
             };
             return Explanation::Symptom(self.finding(Code::PacketsDiverted, what, command));
         };
@@ -179,7 +183,7 @@ impl Explainer<'_> {
                 ));
             }
             if may_select_clients {
-                what.push_str("; other rules may admit certain clients, and the command admits all");
+                what.push_str("; other rules may admit certain clients, but the command admits all");
             }
         } else if is_stateful && let Some(key) = self.missing_key() {
             let key_name: &str = key.into();
@@ -218,7 +222,7 @@ impl Explainer<'_> {
                         format!("sysctl -w {}=1", shell_word(&sysctl.to_string())),
                     ),
                     None => (
-                        "in routing: a route, a routing rule or rp_filter refuses it".to_owned(),
+                        "in routing, by a route, a routing rule or rp_filter".to_owned(),
                         self.show_routing(),
                     ),
                 }

@@ -92,14 +92,14 @@ impl Tracer {
         let client = table::client(family);
         let sequence = u32::from_ne_bytes(random()?);
         let injector =
-            Injector::open(interface).context("inject packets, which needs CAP_BPF and Linux 5.8")?;
+            Injector::open(interface).context("cannot inject packets, which needs CAP_BPF and Linux 5.8")?;
         let table = Table::install(family, mode, sequence)?;
         // Clients may all be in known networks. Like them, the probe needs a route back through the interface at which it arrives.
         let is_routed = next_hop(client, None).is_some_and(|hop| hop.interface == interface);
         let route = if is_routed {
             None
         } else {
-            Some(HostRoute::add(client, interface).context("add a route for the probe")?)
+            Some(HostRoute::add(client, interface).context("cannot add a route for the probe")?)
         };
 
         let domain = Domain::for_address(SocketAddr::new(client, 0));
@@ -109,9 +109,9 @@ impl Tracer {
             sequence,
             ports: Box::new(PORTS.cycle().skip(port_offset.into())),
             injector,
-            trace: Trace::open().context("receive the trace of nftables")?,
+            trace: Trace::open().context("cannot receive the trace of nftables")?,
             raw: Socket::new(domain, Type::RAW, Some(libc::IPPROTO_RAW.into()))
-                .context("open a raw socket")?,
+                .context("cannot open a raw socket")?,
             _route: route,
             _table: table,
         })
@@ -219,7 +219,7 @@ impl Tracer {
         };
         // Discard what earlier packets have caused.
         self.trace.receive(Duration::ZERO)?;
-        self.injector.inject(&frame?).context("inject a packet")?;
+        self.injector.inject(&frame?).context("cannot inject a packet")?;
 
         let is_tunnel = |to: IpAddr| {
             target.service.servers().any(|(server, destination)| {
@@ -285,7 +285,7 @@ impl Tracer {
         }
 
         for segment in segments {
-            self.injector.inject(&builder.segment(segment)?).context("inject a packet")?;
+            self.injector.inject(&builder.segment(segment)?).context("cannot inject a packet")?;
             // The firewall may drop that packet. IPVS also takes local packets, which do not pass `input`.
             let frame = FrameBuilder { source, ..builder }.segment(segment)?;
             let packet = frame.get(Ethernet2Header::LEN..).unwrap_or_default();

@@ -54,7 +54,7 @@ impl LeaseFilter {
         }
         match first_error {
             Some(why) => Err(Error {
-                operation: "a further interface answers ARP for the vip",
+                operation: "a further interface answers ARP for the VIP",
                 cause: io::Error::other(why),
             }),
             None => Ok(()),

@@ -226,8 +226,8 @@ impl Attachments {
                 return self.tc.predecessor(interface, hook);
             }
             let remedy = match self.tcx_errors.get(&interface) {
-                Some(error) => format!("lvsd cannot {error}"),
-                None => "take `tcx = false` out of [host]".to_owned(),
+                Some(error) => format!("lvsd {error}"),
+                None => "remove `tcx = false` from [host]".to_owned(),
             };
             Some(format!("another program has attached eBPF to tcx/{hook}, which runs before it; {remedy}"))
         });

@@ -230,7 +230,7 @@ impl Rules {
     pub async fn installed(&self, revision: Revision) -> Result<(), KernelError> {
         let result = timeout(INSTALL_TIMEOUT, self.result(revision)).await;
         result.unwrap_or_else(|_| {
-            let text = format!("nft has no result after {INSTALL_TIMEOUT:?}: it hangs, or its disk does");
+            let text = format!("nft has no result after {INSTALL_TIMEOUT:?}, because it or its disk hangs");
             Err(KernelError::other(text))
         })
     }

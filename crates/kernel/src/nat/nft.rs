@@ -77,7 +77,7 @@ const GET_GENERATION: u16 = 10 << 8 | 16;
 /// A failure to run `nft`. The table is unchanged after an error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("there is no program nft on this machine: install the package nftables")]
+    #[error("there is no program nft on this machine; install the package nftables")]
     NotInstalled,
     #[error("the kernel has no nftables; load it with `modprobe nf_tables` (in a container: on the host)")]
     NoModule,
@@ -294,7 +294,7 @@ impl Table for Nft {
             return Ok(true);
         }
         conntrack::liberal::make_liberal(vips, is_urgent)
-            .map_err(KernelError::during("update the flows of a released vip"))
+            .map_err(KernelError::during("update the flows of a released VIP"))
     }
 
     fn tickle_clients(&mut self, services: Arc<Services>) -> Result<(), KernelError> {

@@ -57,8 +57,9 @@ impl NatEvent {
             Self::StepFailed(error) => (Kind::RulesError, error, "rules"),
             Self::FlowsDeleted(count) => {
                 let flows = if count == 1 { "flow" } else { "flows" };
-                let text =
-                    format!("{count} {flows} deleted from conntrack, because their translation is obsolete");
+                let text = format!(
+                    "lvsd deleted {count} {flows} from conntrack, because their NAT rule has changed"
+                );
                 (Kind::FlowsForgotten, text, "rules")
             }
         };

@@ -25,7 +25,10 @@ impl Conflict {
     /// The text of the `vip_conflict` event for an address that this director has defended.
     #[must_use]
     pub fn describe(&self) -> String {
-        format!("{} uses this address, too; announced again", mac_text(self.mac))
+        format!(
+            "{} uses this address too, so lvsd announced it again; remove the address from that host",
+            mac_text(self.mac)
+        )
     }
 }
 

@@ -172,17 +172,19 @@ fn errors_name_the_attempt_and_a_remedy() {
     let v4 = Operation::Add("192.168.71.205/24".parse().unwrap(), eth0.clone());
     let v6 = Operation::Add("2001:db8::205/64".parse().unwrap(), eth0);
     for (attempt, errno, text) in [
-        (v4.clone(), libc::ENOBUFS, "add 192.168.71.205/24 to eth0"),
-        (v4.clone(), libc::EPERM, "add 192.168.71.205/24 to eth0: this needs CAP_NET_ADMIN"),
+        (v4.clone(), libc::ENOBUFS, "cannot add 192.168.71.205/24 to eth0"),
+        (v4.clone(), libc::EPERM, "cannot add 192.168.71.205/24 to eth0: this needs CAP_NET_ADMIN"),
         (
             v4,
             libc::ENODEV,
-            "add 192.168.71.205/24 to eth0: there is no such interface; `ip link` lists the existing ones",
+            "cannot add 192.168.71.205/24 to eth0: there is no such interface; `ip link` lists the \
+             existing ones",
         ),
         (
             v6,
             libc::EACCES,
-            "add 2001:db8::205/64 to eth0: IPv6 is disabled there; `net/ipv6/conf/eth0/disable_ipv6` should be 0",
+            "cannot add 2001:db8::205/64 to eth0: IPv6 is disabled there; \
+             `net/ipv6/conf/eth0/disable_ipv6` should be 0",
         ),
     ] {
         let error = Error::new(attempt, io::Error::from_raw_os_error(errno));

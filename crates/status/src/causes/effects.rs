@@ -77,7 +77,7 @@ impl<'a> Effects<'a> {
     fn clients_without_quorum(&self, cluster: &Cluster) -> String {
         let effect =
             self.unanswered(|_| true).or_else(|| quorum_effect(self.status, cluster, &self.deliveries));
-        effect.unwrap_or_else(|| "No VIP can move until there is a quorum.".to_owned())
+        effect.unwrap_or_else(|| "No VIP can fail over until there is a quorum.".to_owned())
     }
 
     /// `members` are the failed realservers on the node's machine.
@@ -102,8 +102,9 @@ impl<'a> Effects<'a> {
             has_routed_vips.then(|| "If it is down, routers send its clients to other directors.".to_owned()),
             (!members.is_empty()).then(|| self.of_failed(members)),
         ];
-        joined(sentences, " ")
-            .unwrap_or_else(|| "The node has no VIP, but the cluster can bear fewer failures.".to_owned())
+        joined(sentences, " ").unwrap_or_else(|| {
+            "The node has no VIP, but the cluster now survives fewer further failures.".to_owned()
+        })
     }
 
     pub(super) fn of_failed(&self, members: &[Member<'_>]) -> String {
@@ -132,7 +133,7 @@ impl<'a> Effects<'a> {
 
     pub(super) fn of_problem(&self, problem: &Finding) -> String {
         if problem.code() != Some(Code::StatusProblem) {
-            return format!("For clients: {}.", problem.effect);
+            return sentence(&problem.effect);
         }
         let specific = match (problem.topic, &problem.object) {
             (Topic::Service, Object::Service(name)) => self.states([&**name].into_iter()),
@@ -254,8 +255,15 @@ pub(super) fn of_maintenance(members: &[Member<'_>], now: Timestamp) -> String {
     };
     match Persistence::total(realservers().filter_map(|realserver| realserver.persistence)) {
         Some(persistence) => {
-            format!("Closed to new clients on purpose, with {open} still open; {persistence}.{expiry}")
+            format!("New clients are kept away on purpose, with {open} still open; {persistence}.{expiry}")
         }
-        None => format!("Out of service on purpose, with {open} still open.{expiry}"),
+        None => format!("An operator has done this on purpose, with {open} still open.{expiry}"),
     }
+}
+
+/// Gives a message a capital and a full stop.
+fn sentence(message: &str) -> String {
+    let mut characters = message.chars();
+    let first = characters.next().map_or_default(|first| first.to_uppercase().to_string());
+    format!("{first}{}.", characters.as_str())
 }

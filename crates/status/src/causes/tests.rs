@@ -29,7 +29,8 @@ fn a_failed_realserver_has_its_request_and_the_preceding_reload() {
     let mut events = RealserverDown.events();
     let expected = [
         "api3 fails its checks in api | api is served by 4 of 5 realservers. | realserver-down",
-        "media2 is draining in media | Out of service on purpose, with 37 connections still open. | drain-does-not-end",
+        "media2 is draining in media | An operator has done this on purpose, with 37 connections still \
+         open. | drain-does-not-end",
     ];
     assert_eq!(lines(&status), expected);
     let cause = causes(&status, &events, now()).remove(0);

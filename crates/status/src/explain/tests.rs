@@ -145,7 +145,7 @@ fn a_service_without_a_quorum_blames_the_quorum() {
     for name in ["service http", "vip public"] {
         let explanation = status.explain(&object(name), now()).unwrap();
         assert!(explanation.reason.contains("no quorum"), "{explanation:?}");
-        assert!(explanation.problems[0].what.starts_with("no quorum"), "{explanation:?}");
+        assert!(explanation.problems[0].what.starts_with("this node has no quorum"), "{explanation:?}");
         assert_eq!(explanation.since, Some(before(39)));
     }
     assert!(status.explain(&object("service https"), now()).unwrap().problems.is_empty());

@@ -113,7 +113,7 @@ fn the_page_begins_with_the_problems() {
     assert!(places.is_sorted(), "{places:?}");
     assert_shows(
         &body(&rich(), &CLUSTER),
-        &["quorate", ">unsafe</b>", "its file differs", "192.168.69.202, 69 lost"],
+        &["quorate", ">unsafe</b>", "its configuration file differs", "192.168.69.202, 69 lost"],
     );
 }
 

@@ -45,8 +45,8 @@ impl ProblemList<'_> {
             self.degraded(Kind::Enforcement, "leases".into(), error.clone(), SHOW_LOG);
         }
         if let Some(partner) = cluster.unenforced_partner() {
-            let what =
-                "its kernel does not enforce leases, so the pair can have two owners if lvsd hangs there";
+            let what = "the node's kernel does not enforce leases, so the pair can have two owners if lvsd \
+                        hangs there";
             let command = format!("ssh {} lvsd status", operand(&partner));
             self.degraded(Kind::Enforcement, Object::Node(partner.to_owned()), what, command);
         }
@@ -55,21 +55,26 @@ impl ProblemList<'_> {
     /// Adds the problems that impair this node's part in the cluster, such as a lost quorum.
     fn membership(&mut self, cluster: &Cluster, has_vips: bool) {
         if cluster.age_seconds > MAX_REPORT_AGE {
-            let what = "the cluster thread does not respond; see the log".to_owned();
+            let what = "the thread that exchanges heartbeats does not respond; see the log".to_owned();
             self.add_detected(Kind::Hung, Health::Critical, "cluster".into(), what, SHOW_LOG);
         }
         if let Some(what) = &cluster.storage_error {
-            let what = format!("cannot be written, so this director keeps the old state: {what}");
+            let what = format!(
+                "lvsd cannot write the cluster's state to disk, so this director cannot store new votes \
+                 or commands: {what}"
+            );
             self.degraded(Kind::Storage, "state".into(), what, SHOW_LOG);
         }
         if let Some(seconds) = cluster.slow_write_seconds.filter(|_| cluster.storage_error.is_none()) {
             let what = format!(
-                "is on a slow disk: writing a vote takes {seconds:.1} s, and a failover can wait that long"
+                "the state directory is on a slow disk; writing a vote takes {seconds:.1} s, and a \
+                 failover can wait that long"
             );
             self.degraded(Kind::SlowDisk, "state".into(), what, "cat /proc/pressure/io");
         }
         if let Some(error) = &cluster.sync_error {
-            let what = format!("are not synchronised, and break when a vip moves: {error}");
+            let what =
+                format!("connection sync does not work, so connections break when a VIP moves: {error}");
             self.degraded(Kind::Sync, Object::Connections, what, SHOW_LOG);
         }
         if !cluster.quorate {
@@ -79,16 +84,17 @@ impl ProblemList<'_> {
 
     fn no_quorum(&mut self, cluster: &Cluster, has_vips: bool) {
         let consequence = if cluster.voters == Some(0) {
-            "; this node waits for the document of a running member. If `id` was added to the nodes by hand, remove it"
+            "; it waits for the cluster document of a running member. If `id` was added to the nodes by \
+             hand, remove it"
         } else if !has_vips {
             ""
         } else if cluster.quorum_rule().policy != NoQuorumPolicy::Stop {
-            "; this director keeps its vips and acquires no others"
+            ", so it keeps its VIPs and acquires no others"
         } else {
-            "; this director releases its vips"
+            ", so it releases its VIPs"
         };
         let why = if cluster.votes < cluster.votes_needed { "" } else { ", but they have no leader yet" };
-        let what = format!("no quorum: {}{why}{consequence}", cluster.heard());
+        let what = format!("this node has no quorum ({}{why}){consequence}", cluster.heard());
 
         let silent_voter = cluster.nodes.iter().find(|node| node.voter && !node.state.is_heard());
         let silent_node = cluster.nodes.iter().find(|node| !node.state.is_heard());
@@ -102,9 +108,9 @@ impl ProblemList<'_> {
     fn node(&mut self, cluster: &Cluster, node: &Node, vips: &[Vip], file: &str) {
         let object = || Object::Node(node.name.clone());
         let silence = match node.state {
-            NodeState::Dead => Some("dead: silent on all links"),
-            NodeState::Suspect => Some("suspect: silent for longer than warntime"),
-            NodeState::Unknown => Some("unknown: not heard since this director started"),
+            NodeState::Dead => Some("the node is dead: it is silent on all links"),
+            NodeState::Suspect => Some("the node is suspect: it has been silent for longer than warntime"),
+            NodeState::Unknown => Some("the node has not been heard since this director started"),
             _ => None,
         };
         if let Some(what) = silence.filter(|_| !cluster.is_divided_from(node)) {
@@ -123,7 +129,7 @@ impl ProblemList<'_> {
         }
 
         for (number, link) in (1..).zip(&node.links).filter(|(_, link)| link.state == LinkState::Down) {
-            let what = format!("down: {} is not heard on {}", node.name, link.address);
+            let what = format!("the link is down: {} is not heard on {}", node.name, link.address);
             let object = Object::Link(number, node.name.clone());
             let command = format!("ping -c 3 {}", link.address);
             self.add(Topic::Link, Health::Degraded, object, what, command, link.since);
@@ -144,22 +150,27 @@ impl ProblemList<'_> {
             || format!("ssh {} cat {} | diff {path} -", operand(&node.name), shell_word(&path));
 
         if node.config_match == Some(false) {
-            let what = "its file differs from this director's".to_owned();
+            let what = "its configuration file differs from this director's".to_owned();
             self.degraded(Kind::OtherFile, object(), what, compare_files());
         } else if node.realservers_match == Some(false) {
-            let what = "has found other realservers by host name or in a file than this director".to_owned();
+            let what = "it has found other realservers in DNS or in a file than this director".to_owned();
             let command = format!("ssh {} lvsd status", operand(&node.name));
             self.degraded(Kind::OtherRealservers, object(), what, command);
         }
         if node.cib_match == Some(false)
             && let Some(cib) = &node.cib
         {
-            let what = format!("its document is {}, which differs from this director's", cib.version);
+            let what = format!(
+                "it has version {} of the cluster document, which differs from this director's; that \
+                 document holds what operators have set, such as standby and pinned VIPs",
+                cib.version
+            );
             let command = format!("ssh {} lvsd cib query | lvsd cib diff -", operand(&node.name));
             self.degraded(Kind::OtherDocument, object(), what, command);
         }
         if node.deadtime_match == Some(false) {
-            let what = "its deadtime differs from this director's; use the same file on both".to_owned();
+            let what =
+                "its deadtime differs from this director's; use the same configuration on both".to_owned();
             self.degraded(Kind::OtherDeadtime, object(), what, compare_files());
         }
     }
@@ -167,11 +178,15 @@ impl ProblemList<'_> {
     fn synchronisation(&mut self, node: &Node) {
         let object = || Object::Node(node.name.clone());
         if let Some(why) = node.sync.as_ref().and_then(|sync| sync.received.reason.as_ref()) {
-            let what = format!("connections are not synchronised with it, and break when a vip moves: {why}");
+            let what = format!(
+                "connection sync from the node does not work, so connections break when a VIP moves: \
+                 {why}"
+            );
             self.degraded(Kind::Sync, object(), what, show_daemon(&node.name));
         } else if node.missing_connections > 0 {
             let what = format!(
-                "lacks {} connections or their realservers even after a repair; they can break when a vip moves there",
+                "the node lacks {} connections or their realservers, although lvsd sent them again; they \
+                 can break when a VIP moves there",
                 node.missing_connections
             );
             let command = format!("ssh {} lvsd status", operand(&node.name));
@@ -184,7 +199,7 @@ impl ProblemList<'_> {
         let object = || Object::Node(node.name.clone());
         let command = || format!("lvsd explain node {}", operand(&node.name));
         if let Some(why) = &node.not_ready {
-            let what = format!("is not ready to take over vips: {why}");
+            let what = format!("the node is not ready to take over VIPs, because {why}");
             self.degraded(Kind::NotReady, object(), what, command());
         }
 
@@ -200,7 +215,7 @@ impl ProblemList<'_> {
         for reason in reasons {
             let vips = faults().filter(|(_, why)| *why == reason).map(|(vip, _)| vip.as_str());
             let vips = vips.collect::<Vec<_>>().join(", ");
-            let what = format!("cannot take over vip {vips}: {reason}");
+            let what = format!("the node cannot take over vip {vips}, because {reason}");
             self.degraded(Kind::Fault(reason.clone()), object(), what, command());
         }
     }
@@ -211,17 +226,23 @@ impl ProblemList<'_> {
             let is_heard = cluster.nodes.iter().any(|node| node.name == *owner && node.state.is_heard());
             let manage = format!("lvsd vip manage {}", operand(&vip.name));
             let (severity, what, command) = if is_heard {
-                let what = format!("is unmanaged and stays on {owner} until `{manage}`");
+                let what =
+                    format!("the VIP is unmanaged, and stays on {owner} without failover until `{manage}`");
                 (Health::Degraded, what, manage)
             } else {
                 let command = format!("{manage} --force");
                 let help = format!("if that host is down, run `{command}`");
-                (Health::Critical, format!("is unmanaged, and lvsd on {owner} is not heard; {help}"), command)
+                (
+                    Health::Critical,
+                    format!("the VIP is unmanaged, and lvsd on {owner} is not heard; {help}"),
+                    command,
+                )
             };
             self.add_detected(Kind::Unmanaged, severity, object(), what, command);
         } else if let Some(node) = &vip.reserved_for {
             let what = format!(
-                "reserved for {node}: `lvsd vip unmanage` or `lvsd vip manage` has not finished; if neither is running, run the command again"
+                "the VIP is reserved for {node}, because `lvsd vip unmanage` or `lvsd vip manage` has \
+                 not finished; if neither is running, run the command again"
             );
             self.degraded(Kind::Reserved, object(), what, format!("lvsd vip manage {}", operand(&vip.name)));
         }
@@ -229,10 +250,10 @@ impl ProblemList<'_> {
         if vip.owner.is_none() && cluster.quorate {
             let directors = cluster.nodes.iter().filter(|node| node.is_director());
             let obstacles = directors.map(|node| match vip.obstacles.get(&node.name) {
-                Some(why) => format!("{}: {why}", node.name),
+                Some(why) => format!("{} cannot own it, because {why}", node.name),
                 None => format!("{} can own it", node.name),
             });
-            let what = format!("no owner: {}", obstacles.collect::<Vec<_>>().join("; "));
+            let what = format!("the VIP has no owner: {}", obstacles.collect::<Vec<_>>().join("; "));
             self.add(
                 Topic::Unowned,
                 Health::Critical,
@@ -254,12 +275,12 @@ impl ProblemList<'_> {
             && (vip.lacks_all_addresses() || vip.is_incomplete())
         {
             let what = if vip.lacks_all_addresses() {
-                format!("is not served: its owner {owner} has added no address")
+                format!("the VIP is not served, because its owner {owner} has added no address")
             } else if vip.missing_addresses.is_empty() {
-                format!("is served only in part: its owner {owner} cannot add all addresses")
+                format!("the VIP is served only in part, because its owner {owner} cannot add all addresses")
             } else {
                 format!(
-                    "is served only in part: its owner {owner} cannot add {}",
+                    "the VIP is served only in part, because its owner {owner} cannot add {}",
                     listed(&vip.missing_addresses, 3)
                 )
             };
@@ -269,12 +290,12 @@ impl ProblemList<'_> {
 
         let is_other = |node: &&String| vip.owner.as_ref() != Some(*node);
         for node in vip.incomplete_on.iter().filter(is_other) {
-            let what = format!("avoids {node}, where IPv6 is turned off on its interface");
+            let what = format!("the VIP avoids {node}, where IPv6 is turned off on its interface");
             let command = format!("ssh {} sysctl --all --pattern disable_ipv6", operand(node));
             self.degraded(Kind::Avoided(node.clone()), object(), what, command);
         }
         for node in vip.failed_on.iter().filter(is_other).filter(|node| !vip.incomplete_on.contains(node)) {
-            let what = format!("avoids {node}, which has failed too often to add its addresses");
+            let what = format!("the VIP avoids {node}, which has failed too often to add its addresses");
             let command = format!("lvsd vip cleanup {}", operand(&vip.name));
             self.degraded(Kind::Avoided(node.clone()), object(), what, command);
         }
@@ -285,23 +306,31 @@ impl ProblemList<'_> {
         for node in &vip.isolated {
             // The texts do not name the interface, since it can have another name on that node.
             let (severity, what) = if vip.owner.as_ref() == Some(node) {
-                (Health::Critical, format!("is cut off: its owner {node} does not reach its network"))
+                (
+                    Health::Critical,
+                    format!("the VIP is cut off, because its owner {node} does not reach its network"),
+                )
             } else {
-                (Health::Degraded, format!("would be cut off on {node}, which does not reach its network"))
+                (
+                    Health::Degraded,
+                    format!("the VIP would be cut off on {node}, which does not reach its network"),
+                )
             };
-            let what = format!("{what}; check the VLAN of the switch port, and the way to the gateway");
+            let what = format!("{what}; check the VLAN of the switch port, and the path to the gateway");
             let command = format!("ssh {} ip neighbour show", operand(node));
             self.add_detected(Kind::Isolated(node.clone()), severity, object(), what, command);
         }
         if vip.pending
             && let Some(owner) = &vip.owner
         {
-            let what = format!("is pending: `on_acquire` has not got the assignment for {owner} yet");
+            let what = format!(
+                "the VIP is pending, because `on_acquire` has not yet assigned the address to {owner}"
+            );
             let command = format!("ssh {} lvsd events", operand(owner));
             self.add_detected(Kind::Pending, Health::Critical, object(), what, command);
         }
         for node in vip.assignment_failed.iter().filter(|node| vip.owner.as_ref() != Some(*node)) {
-            let what = format!("avoids {node}, where `on_acquire` has failed too often");
+            let what = format!("the VIP avoids {node}, where `on_acquire` has failed too often");
             let command = format!("lvsd vip cleanup {}", operand(&vip.name));
             self.degraded(Kind::AssignmentFailed(node.clone()), object(), what, command);
         }

@@ -33,7 +33,7 @@ impl ProblemList<'_> {
                 }
 
                 self.problems.push(Finding {
-                    what: format!("on {}, which {verb} its vip: {}", node.name, problem.what),
+                    what: format!("on {}, which {verb} its VIP, {}", node.name, problem.what),
                     command: format!("ssh {} lvsd status", operand(&node.name)),
                     // Peers send no topics, but only a service that is down is critical.
                     topic: if problem.severity == Health::Critical { Topic::Service } else { Topic::Other },
@@ -78,8 +78,8 @@ mod tests {
         status.routed_vips[0].directors[0].node = "lb3".into();
         for (second, expected) in [
             (None, None),
-            (Some("public"), Some("on lb1, which owns its vip")),
-            (Some("anycast"), Some("on lb3, which advertises its vip")),
+            (Some("public"), Some("on lb1, which owns its VIP, the state is down")),
+            (Some("anycast"), Some("on lb3, which advertises its VIP, the state is down")),
         ] {
             status.services[5].other_vips = second.into_iter().map(Into::into).collect();
             let before = ProblemStarts::default();

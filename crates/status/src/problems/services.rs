@@ -16,7 +16,7 @@ impl ProblemList<'_> {
             };
             if severity > Health::Ok {
                 let object = Object::Service(service.name.clone());
-                let what = format!("{}: {}", service.state.into_str(), service.reason);
+                let what = format!("the state is {}: {}", service.state.into_str(), service.reason);
                 let command = format!("lvsd explain service {}", operand(&service.name));
                 self.add(Topic::Service, severity, object, what, command, service.since);
             }
@@ -30,7 +30,7 @@ impl ProblemList<'_> {
 
     fn failed_realserver(&mut self, service: &Service, realserver: &Realserver) {
         let object = Object::realserver(&service.name, &realserver.name);
-        let what = format!("{}: {}", realserver.state.into_str(), realserver.reason);
+        let what = format!("the realserver is {}: {}", realserver.state.into_str(), realserver.reason);
         let is_unreachable_through_vip =
             realserver.broken_path().is_some_and(|path| path.check.is_unreachable());
         let command = if is_unreachable_through_vip {
@@ -53,7 +53,8 @@ impl ProblemList<'_> {
             let Some(Path { check, .. }) = realserver.broken_path() else { continue };
             let object = Object::realserver(&service.name, &realserver.name);
             let what = format!(
-                "its checks pass, but it does not answer this director through the vip, and perhaps no client either: {} {}",
+                "the realserver passes its checks, but does not answer through the VIP, so clients may \
+                 hang: {} {}",
                 check.code, check.detail
             );
             self.degraded(Kind::BrokenPath, object, what, setup_command(service, realserver));

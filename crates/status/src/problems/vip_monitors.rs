@@ -36,7 +36,7 @@ impl ProblemList<'_> {
             return;
         } else if let Some(node) = monitor.fails_on.iter().find(is_online) {
             if monitor.owner_only {
-                let what = format!("avoids {nodes}, where the monitor {} has failed", monitor.name);
+                let what = format!("the VIP avoids {nodes}, where the monitor {} has failed", monitor.name);
                 (Health::Degraded, what, format!("lvsd vip cleanup {}", operand(&vip.name)))
             } else {
                 (Health::Degraded, failure(), monitor.command(status, vip, node))

@@ -14,16 +14,17 @@ impl ProblemList<'_> {
             self.degraded(Kind::Voters, "cluster".into(), what, command);
         }
         for name in &cluster.missing_voters {
-            let what = "has a vote, but the file here lacks it, so it counts as silent; if this node does not \
-                        receive the current file, copy it from a director and restart lvsd. If no director has \
-                        such a file, `lvsd cluster remove` takes that vote";
+            let what = "the node has a vote, but counts as silent, because this node's configuration lacks it. \
+                        Copy the current file from a director and restart lvsd; if no director has such a file, \
+                        remove the vote with `lvsd cluster remove`";
             self.degraded(Kind::Voters, Object::Node(name.clone()), what, "lvsd history");
         }
         for node in cluster.nodes.iter().filter(|node| node.retiring) {
             let name = operand(&node.name);
             // The document does not say which command has retired the node.
             let what = format!(
-                "its removal has not finished; let a successor join (`lvsd cluster replace {name}`), or else repeat the removal"
+                "the removal of the node has not finished; let a successor join \
+                 (`lvsd cluster replace {name}`), or else repeat the removal"
             );
             let command = format!("lvsd cluster remove {name}");
             self.degraded(Kind::Retiring, Object::Node(node.name.clone()), what, command);
@@ -39,15 +40,20 @@ fn too_few_voters(cluster: &Cluster) -> Option<(String, &'static str)> {
     let (what, wanted_members) = match cluster.voters? {
         1 => {
             let voter = &cluster.nodes.iter().find(|node| node.voter)?.name;
-            (format!("no failover yet: only {voter} votes"), if has_tie_break { 2 } else { 3_usize })
+            (
+                format!("there is no failover yet, because only {voter} votes"),
+                if has_tie_break { 2 } else { 3_usize },
+            )
         }
         // The operator has chosen this risk, and the status lists it.
         2 if has_tie_break && cluster.nodes.len() == 2 => return None,
         2 if cluster.pair.as_ref().is_some_and(|pair| pair.gateway.is_some()) => {
             ("only two nodes vote, so the gateway is still their witness".to_owned(), 3)
         }
-        2 if has_tie_break => ("only two nodes vote, so the unsafe tie_break applies".to_owned(), 3),
-        2 => ("only two nodes vote: if one of them fails, the other has no majority".to_owned(), 3),
+        2 if has_tie_break => {
+            ("only two nodes vote, so tie_break applies, which can give a VIP two owners".to_owned(), 3)
+        }
+        2 => ("only two nodes vote, so if one of them fails, the other has no majority".to_owned(), 3),
         _ => return None,
     };
 

@@ -87,7 +87,8 @@ impl Scenario {
     #[must_use]
     pub fn events(self) -> Vec<Event> {
         const FILE: &str = "/etc/lvsd/lvsd.toml";
-        const EXPIRED: &str = "no majority renewed the lease of lb2 in time; released";
+        const EXPIRED: &str =
+            "lb2 has released the VIP, because no majority of the nodes renewed its lease in time";
         const FAILED: &str = "L7STS 503 Service Unavailable after 4 ms (3 failures in a row); removed";
         const DEGRADED: &str = "degraded: 4 of 5 realservers serve, 1 fails; it was up for 3d 1h";
         const MOVED: &str = "moved from lb1 to lb2: lb1 has no connection to the leader";
@@ -97,7 +98,7 @@ impl Scenario {
                 (ago, Kind::LinkDown, "link 2 to lb1", "is silent", "cluster"),
                 (ago, Kind::NodeDead, "node lb1", "is silent on all links", "cluster"),
                 (ago, Kind::VipMoved, "vip public", MOVED, "cluster"),
-                (ago, Kind::VipAcquired, "vip public", "acquired by lb2", "cluster"),
+                (ago, Kind::VipAcquired, "vip public", "lb2 has acquired the VIP", "cluster"),
             ]
         };
         let mut all = vec![
@@ -105,7 +106,7 @@ impl Scenario {
             (UPTIME, Kind::QuorumGained, "cluster", "a majority has a leader", "cluster"),
             (UPTIME, Kind::VipMoved, "vip public", "moved to lb1: it had no owner", "cluster"),
             (UPTIME, Kind::VipMoved, "vip internal", "moved to lb2: it had no owner", "cluster"),
-            (UPTIME, Kind::VipAcquired, "vip internal", "acquired by lb2", "cluster"),
+            (UPTIME, Kind::VipAcquired, "vip internal", "lb2 has acquired the VIP", "cluster"),
         ];
         match self {
             Self::Healthy | Self::CutOff | Self::PersistentDrain => {}
@@ -120,7 +121,14 @@ impl Scenario {
                 (39, Kind::NodeDead, "node lb3", "is silent on all links", "cluster"),
                 (39, Kind::LeaseExpired, "vip public", EXPIRED, "cluster"),
                 (39, Kind::LeaseExpired, "vip internal", EXPIRED, "cluster"),
-                (39, Kind::QuorumLost, "cluster", "no majority with a leader is heard", "cluster"),
+                (
+                    39,
+                    Kind::QuorumLost,
+                    "cluster",
+                    "this node has lost the quorum, because it hears no majority with a leader; \
+                     `lvsd status` names the silent nodes",
+                    "cluster",
+                ),
             ])),
         }
         let events = (1..).zip(all).map(|(id, (ago, kind, object, what, cause))| Event {
@@ -147,7 +155,7 @@ fn healthy() -> Status {
     let vips = [("public", "lb1"), ("internal", "lb2")].map(|(name, owner)| {
         let addresses = vec![format!("{}/24", address(name)).parse().unwrap()];
         let mut vip = Vip { name: name.into(), addresses, interface: "eth0".into(), ..Vip::default() };
-        place(&mut vip, Some(owner), since, "preferred director");
+        place(&mut vip, Some(owner), since, "its owner is the preferred director");
         vip
     });
     let services = SERVICES.map(|(name, vip, port, prefix, network, rate)| {
@@ -272,7 +280,7 @@ pub(crate) fn fail(service: &mut Service, position: usize) {
     it.in_kernel = false;
     it.active = 0;
     it.inactive = 0;
-    it.reason = "its checks fail: L7STS 503 Service Unavailable (53 failures in a row)".into();
+    it.reason = "its checks fail with L7STS 503 Service Unavailable (53 failures in a row)".into();
     it.reason_kind = ReasonKind::QuotesCheck;
     it.check = Some(Box::new(Check {
         code: "L7STS".into(),
@@ -301,7 +309,7 @@ pub(crate) fn cut_off(status: &mut Status) {
         service.since = before(35);
         for it in &mut service.realservers {
             it.since = service.since;
-            it.reason = "its checks fail: L4TOUT no connection within 1s (12 failures in a row)".into();
+            it.reason = "its checks fail with L4TOUT no connection within 1s (12 failures in a row)".into();
             let check = it.check.as_mut().unwrap();
             check.code = "L4TOUT".into();
             check.detail = "no connection within 1s".into();

@@ -103,10 +103,10 @@ impl Card<'_> {
                     write_fact(writer, "Check:", check);
                 }
                 if let Some(change) = &cause.change {
-                    write_fact(writer, "Before:", change);
+                    write_fact(writer, "Earlier:", change);
                 }
                 write_command(writer, &cause.command);
-                write_fact(writer, "Runbook:", &format!("{MANUAL}/runbooks/{}.md", cause.runbook));
+                write_fact(writer, "Runbook:", &runbook_path(&cause.runbook));
             }
             Self::Problem(Finding { object, what, since, command, .. }) => {
                 writer.paragraph(&[title(&format!("{object}: {what}")), age(*since)]);
@@ -133,4 +133,8 @@ pub(super) fn write_command(writer: &mut StyledWriter, command: &str) {
         let [_, width] = LABEL_WIDTHS;
         writer.line(&[Cell::new(""), Cell::new(format!("{:width$}", "Next:")), Cell::whole(command)]);
     }
+}
+
+pub(super) fn runbook_path(name: &str) -> String {
+    format!("{MANUAL}/runbooks/{name}.md")
 }

@@ -79,7 +79,7 @@ pub(super) fn write_finding(writer: &mut StyledWriter, finding: &Finding) {
     let Finding { code, object, what, effect, command, .. } = finding;
     writer.heading(&[Cell::new(""), Cell::coloured(Level::Warn, code), Cell::new(object.to_string())]);
     writer.indented(2, what);
-    writer.indented(2, format!("clients: {effect}"));
+    writer.indented(2, format!("effect: {effect}"));
     writer.line(&[Cell::new(""), Cell::new(""), Cell::whole(&format!("# {command}"))]);
 }
 

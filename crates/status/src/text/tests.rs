@@ -30,11 +30,18 @@ anycast is advertised by litsha21
     assert!(explain_routed_vip(&vip).starts_with("anycast is advertised by no director\n"));
 }
 
+/// Only terminals name the runbooks.
+fn without_runbooks(text: &str) -> String {
+    let lines = text.lines().filter(|line| !line.contains("Runbook:") && !line.contains("/runbooks/"));
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
 #[test]
 fn tables_are_wrapped_without_loss() {
     let whole = render(&rich(), now(), Style::default());
     for width in [1, 40, 80, 120] {
         let text = render(&rich(), now(), Style { colour: false, width: Some(width) });
+        let text = without_runbooks(&text);
         assert!(text.split_whitespace().eq(whole.split_whitespace()), "{width}: {text}");
         let (_, tables) = text.split_once("\nVIPS\n").unwrap();
         let fits = |line: &str| line.width() <= width || !line.trim_start().contains(StyledWriter::GAP);

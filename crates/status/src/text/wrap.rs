@@ -1,5 +1,7 @@
 //! Breaks lines between words.
 
+use std::iter;
+
 use unicode_width::UnicodeWidthStr;
 
 /// The further indentation of the continuation of an indented line, such as an item of a list.
@@ -15,16 +17,29 @@ pub fn wrap(line: &str, width: usize) -> Vec<String> {
     let first_indent = line.len() - text.len();
     let next_indent = if first_indent > 0 { first_indent + HANGING } else { 0 };
 
+    let indents = iter::once(first_indent).chain(iter::repeat(next_indent));
+    let lines = fill(words(text), width.saturating_sub(first_indent), width.saturating_sub(next_indent));
+    iter::zip(indents, lines).map(|(indent, line)| " ".repeat(indent) + &line).collect()
+}
+
+/// Joins words into lines. The first line has `first_room` columns, and the others `next_room`.
+pub(super) fn fill<'a>(
+    words: impl Iterator<Item = &'a str>,
+    first_room: usize,
+    next_room: usize,
+) -> Vec<String> {
     let mut lines = Vec::new();
-    let mut current = " ".repeat(first_indent);
-    let mut column = first_indent;
-    for (position, word) in words(text).enumerate() {
+    let mut current = String::new();
+    let mut column = 0;
+    let mut room = first_room;
+    for word in words {
         let size = visible_width(word);
-        if position > 0 && size > 0 && column + 1 + size > width {
+        if column > 0 && size > 0 && column + 1 + size > room {
             lines.push(current.trim_end().to_owned());
-            current = " ".repeat(next_indent);
-            column = next_indent;
-        } else if position > 0 {
+            current.clear();
+            column = 0;
+            room = next_room;
+        } else if column > 0 {
             current.push(' ');
             column += 1;
         }

@@ -1,5 +1,7 @@
 //! Writes coloured lines, rows and paragraphs within the width of a terminal.
 
+use std::borrow::Cow;
+
 use support::format::truncated;
 use unicode_width::UnicodeWidthStr;
 
@@ -72,6 +74,10 @@ impl StyledWriter {
 
     pub(super) fn width(&self) -> usize {
         self.style.width.unwrap_or(usize::MAX)
+    }
+
+    pub(super) const fn is_terminal(&self) -> bool {
+        self.style.width.is_some()
     }
 
     /// The number of lines that the text takes so far on the terminal.
@@ -164,7 +170,7 @@ impl StyledWriter {
     pub(super) fn fits_beside(&self, widths: &[usize], text: &str) -> bool {
         let room = self.width().saturating_sub(Self::column_after(widths));
         text.width() <= room
-            || (room >= Self::MIN_TEXT_WIDTH && words(text).iter().all(|word| word.width() <= room))
+            || (room >= Self::MIN_TEXT_WIDTH && wrap::words(text).all(|word| word.width() <= room))
     }
 
     /// Writes texts with a space between them, and wraps between words.
@@ -181,26 +187,13 @@ impl StyledWriter {
 
     /// Writes a paragraph whose lines begin at `indent`. The current line has already reached that column.
     fn wrap(&mut self, cells: &[Cell], indent: usize) {
-        let mut column = indent;
-        for cell in cells {
-            let mut part = Cell { level: cell.level, ..Cell::new("") };
-            for word in words(&cell.text) {
-                if column > indent && column + 1 + word.width() > self.width() {
-                    self.write(&part);
-                    part.text.clear();
-                    self.text.push('\n');
-                    self.text.push_str(&" ".repeat(indent));
-                    column = indent;
-                }
-                if column > indent {
-                    part.text.push(' ');
-                    column += 1;
-                }
-                part.text.push_str(word);
-                column += word.width();
-            }
-            self.write(&part);
-        }
+        let painted: Vec<_> = cells.iter().map(|cell| (is_aside(&cell.text), self.painted(cell))).collect();
+        let words = painted
+            .iter()
+            .flat_map(|(is_aside, text)| if *is_aside { vec![&**text] } else { wrap::words(text).collect() });
+        let room = self.width().saturating_sub(indent);
+        let line_break = format!("\n{}", " ".repeat(indent));
+        self.text.push_str(&wrap::fill(words, room, room).join(&line_break));
         self.text.push('\n');
     }
 
@@ -250,11 +243,13 @@ impl StyledWriter {
     }
 
     fn write(&mut self, cell: &Cell) {
-        let level = if self.style.colour { cell.level } else { None };
-        let Some(level) = level else {
-            self.text.push_str(&cell.text);
-            return;
-        };
+        let text = self.painted(cell);
+        self.text.push_str(&text);
+    }
+
+    /// The text of a cell with its colour codes.
+    fn painted<'a>(&self, cell: &'a Cell) -> Cow<'a, str> {
+        let Some(level) = cell.level.filter(|_| self.style.colour) else { return Cow::from(&cell.text) };
         // The ANSI codes for green, cyan, yellow and bold red.
         let colour = match level {
             Level::Good => "32",
@@ -262,16 +257,12 @@ impl StyledWriter {
             Level::Warn => "33",
             Level::Bad => "1;31",
         };
-        self.text.extend(["\x1b[", colour, "m", &cell.text, "\x1b[0m"]);
+        format!("\x1b[{colour}m{}\x1b[0m", cell.text).into()
     }
 }
 
-/// A whole text in parentheses, such as an age, counts as one word.
-fn words(text: &str) -> Vec<&str> {
-    let is_aside = text.starts_with('(') && text.trim_end_matches(',').ends_with(')');
-    if is_aside && text.width() <= StyledWriter::MIN_TEXT_WIDTH {
-        vec![text]
-    } else {
-        wrap::words(text).collect()
-    }
+/// A short text in parentheses, such as an age, counts as one word.
+fn is_aside(text: &str) -> bool {
+    let is_enclosed = text.starts_with('(') && text.trim_end_matches(',').ends_with(')');
+    is_enclosed && text.width() <= StyledWriter::MIN_TEXT_WIDTH
 }

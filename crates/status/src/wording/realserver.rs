@@ -20,7 +20,7 @@ pub fn health_reason(reason: Reason, last_check: Option<CheckResult<'_>>) -> (Co
     let (checks, kind) = match last_check {
         Some(CheckResult { code, detail, streak }) if !streak.passed => {
             let verdict = if is_down { "its checks fail" } else { "its last check failed" };
-            (format_compact!("{verdict}: {code} {detail} ({streak})"), ReasonKind::QuotesCheck)
+            (format_compact!("{verdict} with {code} {detail} ({streak})"), ReasonKind::QuotesCheck)
         }
         Some(CheckResult { streak, .. }) if is_down && streak.length < streak.of.get() => {
             (format_compact!("it is recovering ({streak})"), ReasonKind::Other)
@@ -34,7 +34,7 @@ pub fn health_reason(reason: Reason, last_check: Option<CheckResult<'_>>) -> (Co
         Reason::SlowStart => format_compact!("{checks}; its weight increases in steps"),
         Reason::TooFewOthers => format_compact!("{checks}; it serves because too few others do"),
         Reason::NoPathWorks => {
-            format_compact!("{checks}; it serves because no other one passes through the vip")
+            format_compact!("{checks}; it serves because no other one passes through the VIP")
         }
         Reason::Overridden | Reason::NoWeight | Reason::Backup => format_compact!("{checks}; {reason}"),
     };
@@ -47,12 +47,14 @@ pub fn override_effect(action: Action, open: u32, persistence: Option<Persistenc
     let left =
         if open == 1 { "1 connection is left".to_owned() } else { format!("{open} connections are left") };
     match (action, persistence) {
-        (Action::Drain, None) => format!("gets no new connections; {left}"),
-        (Action::Drain, Some(persistence)) => format!("gets no new clients; {left}; {persistence}"),
-        (Action::Disable, _) if open == 1 => "removed; 1 connection was open".to_owned(),
-        (Action::Disable, _) => format!("removed; {open} connections were open"),
-        (Action::Enable, _) => "override removed; its checks decide".to_owned(),
-        (Action::Weight(0), Some(persistence)) => format!("has the weight 0; {persistence}"),
-        (Action::Weight(weight), _) => format!("has the weight {weight}"),
+        (Action::Drain, None) => format!("it gets no new connections; {left}"),
+        (Action::Drain, Some(persistence)) => format!("it gets no new clients; {left}; {persistence}"),
+        (Action::Disable, _) if open == 1 => {
+            "it is removed from the IPVS table; 1 connection was open".to_owned()
+        }
+        (Action::Disable, _) => format!("it is removed from the IPVS table; {open} connections were open"),
+        (Action::Enable, _) => "it is enabled, so its checks decide whether it serves".to_owned(),
+        (Action::Weight(0), Some(persistence)) => format!("it has the weight 0; {persistence}"),
+        (Action::Weight(weight), _) => format!("it has the weight {weight}"),
     }
 }

@@ -4,6 +4,8 @@
 
 use kernel::nat::nft;
 
+use crate::cli::output::{print_progress, print_remark};
+
 const NAME: &str = "keepalived";
 
 /// An operator's table can have the same name, but none of these.
@@ -15,9 +17,9 @@ const SETS: [&str; 3] = ["set vips {", "set vmac_set {", "map vmac_map {"];
 pub(in crate::cli::migrate) fn remove_tables() {
     for family in ["ip", "ip6"] {
         if let Err(error) = remove_table(family) {
-            eprintln!(
+            print_remark(format_args!(
                 "warning: keepalived's rules can still drop packets for the VIPs ({error:#}); when no keepalived runs, use `nft delete table {family} {NAME}`"
-            );
+            ));
         }
     }
 }
@@ -32,6 +34,6 @@ fn remove_table(family: &str) -> anyhow::Result<()> {
     }
     anyhow::ensure!(!super::is_running(), "another keepalived runs");
     nft::delete_table(family, NAME)?;
-    println!("deleted keepalived's nftables table \"{family} {NAME}\"");
+    print_progress(format_args!("deleted keepalived's nftables table \"{family} {NAME}\""));
     Ok(())
 }

@@ -22,6 +22,8 @@ use crate::cli::client::converse;
 use crate::cli::member::Machine;
 use listener::Follower;
 
+use crate::cli::output::print_progress;
+
 /// The longest step kills the other program and starts lvsd. If that fails, systemd can take 90 s for each start and each stop.
 const STEP_TIMEOUT: Duration = Duration::from_mins(6);
 /// How long the new cluster may take after its `initdead` to elect a leader and to store the file as a version.
@@ -49,7 +51,7 @@ pub(in crate::cli::migrate) fn lead(
     let mut migration = Migration { runtime, name, me, followers, switched_owners: Vec::new() };
     let result = migration.run(socket, unit, node_keys);
     migration.finish(&result);
-    println!("{}", result?);
+    print_progress(result?);
     Ok(())
 }
 
@@ -122,7 +124,7 @@ impl Migration<'_> {
     fn start_lvsd(&mut self, names: &[String]) -> anyhow::Result<()> {
         self.take(&Step::Switch, names)?;
         if !names.is_empty() {
-            println!("lvsd runs on {}.", names.join(" and "));
+            print_progress(format_args!("lvsd runs on {}.", names.join(" and ")));
         }
         Ok(())
     }

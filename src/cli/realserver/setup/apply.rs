@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -14,6 +14,7 @@ use serde_with::{Seq, serde_as};
 
 use super::commands::{Change, Commands, WAIT_FOR_UDEV};
 use super::needs::{Need, Needs, first_conflict};
+use crate::cli::output::print_progress;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
@@ -44,18 +45,22 @@ impl Record {
         let lock = fs::create_dir_all(directory)
             .and_then(|()| File::open(directory))
             .and_then(|file| Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| errno.into()))
-            .with_context(|| format!("lock {}", directory.display()))?;
+            .with_context(|| format!("cannot lock {}", directory.display()))?;
 
         let path = directory.join("realserver.json");
         let content: Content = match fs::read(&path) {
             Ok(text) => serde_json::from_slice(&text).with_context(|| {
-                format!("read {}; if you delete it, --undo leaves earlier changes in place", path.display())
+                format!(
+                    "cannot read {}; if you delete it, --undo leaves earlier changes in place",
+                    path.display()
+                )
             })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Content::default(),
-            Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
+            Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
         };
 
-        let boot = fs::read_to_string(BOOT_ID).with_context(|| format!("read {BOOT_ID}"))?.trim().to_owned();
+        let boot =
+            fs::read_to_string(BOOT_ID).with_context(|| format!("cannot read {BOOT_ID}"))?.trim().to_owned();
         // The settings do not survive a reboot, so a record from an earlier boot has nothing to undo.
         let content = if content.boot == boot { content } else { Content { boot, ..Content::default() } };
         Ok(Self { path, content, _lock: lock })
@@ -79,7 +84,7 @@ impl Record {
                 ),
             }
         }
-        say(&format!("this machine is ready for service {service}, until it reboots"));
+        print_progress(format_args!("this machine is ready for service {service}, until it reboots"));
         Ok(())
     }
 
@@ -90,10 +95,10 @@ impl Record {
             bail!("{error:#}; correct this, and repeat --undo");
         }
         if !was_applied {
-            say(&format!("nothing is recorded for service {service} since the last boot"));
+            print_progress(format_args!("nothing is recorded for service {service} since the last boot"));
         }
         for other in self.content.services.keys() {
-            say(&format!("what service {other} needs stays"));
+            print_progress(format_args!("what service {other} needs stays"));
         }
         Ok(())
     }
@@ -148,10 +153,10 @@ impl Record {
         let Self { path, content, .. } = self;
         if content.services.is_empty() && content.changes.is_empty() {
             let removed = if path.exists() { fs::remove_file(path) } else { Ok(()) };
-            return removed.with_context(|| format!("delete {}", path.display()));
+            return removed.with_context(|| format!("cannot delete {}", path.display()));
         }
         write_atomically(path, &serde_json::to_vec_pretty(content)?)
-            .with_context(|| format!("write {}", path.display()))
+            .with_context(|| format!("cannot write {}", path.display()))
     }
 }
 
@@ -210,7 +215,7 @@ fn writable(value: &str) -> String {
 }
 
 fn change(change: &Change) -> anyhow::Result<()> {
-    say(&change.to_string());
+    print_progress(change);
     match change {
         Change::Run(command) => succeed(command).map(drop),
         Change::Write { path, value } => fs::write(path, value).with_context(|| format!("`{change}` failed")),
@@ -230,10 +235,5 @@ fn output(command: &str) -> anyhow::Result<Output> {
     Command::new(program)
         .args(words)
         .output()
-        .with_context(|| format!("run {program}, which must be in PATH"))
-}
-
-/// Prints a line and ignores errors: a closed pipe or terminal must not stop the changes halfway.
-fn say(line: &str) {
-    let _ = writeln!(io::stdout(), "{line}");
+        .with_context(|| format!("cannot run {program}, which must be in PATH"))
 }

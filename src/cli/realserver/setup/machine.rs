@@ -27,7 +27,7 @@ pub(super) struct Address {
 impl Machine {
     pub(super) fn read(state_directory: &Path) -> anyhow::Result<Self> {
         let mut addresses = Vec::new();
-        for entry in getifaddrs().context("list the addresses of this machine")? {
+        for entry in getifaddrs().context("cannot list the addresses of this machine")? {
             let Some(socket) = entry.address else { continue };
             let ip = if let Some(v4) = socket.as_sockaddr_in() {
                 v4.ip().into()

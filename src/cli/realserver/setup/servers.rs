@@ -12,6 +12,7 @@ use lvsd::realservers::names::is_named;
 use super::Options;
 use super::machine::Machine;
 use super::needs::{self, Need, Needs};
+use crate::cli::output::print_remark;
 
 /// The realservers and the fallback of a service.
 pub(super) struct Servers<'a> {
@@ -49,11 +50,11 @@ impl<'a> Servers<'a> {
         match service.first_ids.first() {
             None => bail!("{place} has no address and forwards nothing; name another service"),
             Some(ServiceId::Address { .. }) => {
-                ensure!(options.vips.is_empty(), "{place} has its addresses in the file; take --vip out");
+                ensure!(options.vips.is_empty(), "{place} has its addresses in the file; remove --vip");
             }
             Some(&ServiceId::Mark { family, .. }) => {
                 if let Some(vip) = options.vips.iter().find(|vip| Family::from(**vip) != family) {
-                    bail!("{place} is for the other address family than {vip}; take this --vip out");
+                    bail!("{place} is for the other address family than {vip}; remove this --vip");
                 }
             }
         }
@@ -125,9 +126,9 @@ impl<'a> Servers<'a> {
         }
         for gateway in &self.options.gateways {
             if !needs.contains(&Need::Gateway(*gateway)) {
-                eprintln!(
+                print_remark(format_args!(
                     "warning: --gateway {gateway} is not used: only realservers of its family with NAT and without source_nat need it"
-                );
+                ));
             }
         }
         Ok(needs)

@@ -136,9 +136,9 @@ fn errors_have_place_cause_and_remedy() {
     let cases = [
         ("www", ["no service \"www\"", "dr, mixed, mark, snat"]),
         ("dr web9", ["no realserver \"web9\"", "192.0.2.21, 192.0.2.22"]),
-        ("dr --vip 192.0.2.7", ["addresses in the file", "take --vip out"]),
+        ("dr --vip 192.0.2.7", ["addresses in the file", "remove --vip"]),
         ("mark", ["firewall mark", "add --vip"]),
-        ("mark --vip 2001:db8::7", ["other address family", "--vip out"]),
+        ("mark --vip 2001:db8::7", ["other address family", "remove this --vip"]),
         ("mixed", ["near and behind need different", "lvsd realserver setup mixed behind"]),
         ("mixed far", ["no VIP is in the network of 10.9.0.21", "add --gateway"]),
         ("mixed near behind", ["one default route", "--gateway"]),

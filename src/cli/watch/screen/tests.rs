@@ -48,7 +48,7 @@ fn everything_is_on_a_large_screen() {
     assert!(lines[0].starts_with("CRITICAL(1)  litsha21  lvsd 0.1.0  quorate  4.9k conn/s"), "{}", lines[0]);
     for part in [
         "service imap  4m  nobody serves it",
-        "file on litsha22  4m  the changed file was refused",
+        "file on litsha22  4m  lvsd refused the changed file",
         "node litsha23",
         "vip anycast",
         "service https up",

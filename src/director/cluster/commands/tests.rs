@@ -145,9 +145,9 @@ fn standby_reports_vips_that_nobody_serves() {
     let config = Config::parse(Path::new("f"), format!("{FILE}{routed}").as_bytes()).unwrap();
     // (owner of `web`, whether another node advertises `anycast`, result)
     for (owner, advertised, expected) in [
-        (Some(1), true, "is in standby and has no vip"),
-        (None, true, "is in standby; without an owner: web"),
-        (None, false, "is in standby; without an owner: web; advertised by no director: anycast"),
+        (Some(1), true, "is in standby and has no VIP"),
+        (None, true, "is in standby; no director owns web"),
+        (None, false, "is in standby; no director owns web; no director advertises anycast"),
     ] {
         let mut view = view(owner, None, LeaseState::None);
         view.nodes[1].status.routed_vips = vec![routed_vip(advertised)];
@@ -208,7 +208,10 @@ async fn a_command_ends_when_its_effect_is_reached() {
     assert!(!waiting.is_finished());
     sender.send_modify(|report| Arc::make_mut(report).view = view(Some(1), Some(1), LeaseState::None));
     let text = waiting.await.unwrap().unwrap();
-    assert!(text.starts_with("vip web: moved to b, until `lvsd vip unmove web`; it took "), "{text}");
+    assert!(
+        text.starts_with("vip web moved to b, and is pinned there until `lvsd vip unmove web`; it took "),
+        "{text}"
+    );
 }
 
 #[tokio::test]
@@ -224,14 +227,15 @@ async fn a_command_that_times_out_says_why() {
         (
             move_web(Some(1)),
             not_ready,
-            "vip web: accepted, but not completed: b: its kernel lacks services or connections",
+            "the command for vip web was accepted, but is not complete: it cannot move to b, because its \
+             kernel lacks services or connections",
         ),
         (
             move_web(Some(1)),
             alone,
-            "vip web: accepted, but not completed: no majority of nodes with a leader is heard",
+            "the command for vip web was accepted, but is not complete: this node has no quorum",
         ),
-        (online, silent, "node b: accepted, but not completed: it is not heard"),
+        (online, silent, "the command for node b was accepted, but is not complete: it is not heard"),
     ];
     for (effect, view, expected) in table {
         let (_channels, command) = command(effect, view, Duration::from_millis(1));

@@ -28,7 +28,10 @@ async fn a_commit_that_is_reported_late_is_no_conflict() {
     let names = Names::default();
     let deadtime = Duration::ZERO;
     let maintenance = Maintenance { vip: "web".into(), proposer, report, names, deadtime };
-    assert_eq!(maintenance.manage(true).await.unwrap(), "vip web: the cluster places it again");
+    assert_eq!(
+        maintenance.manage(true).await.unwrap(),
+        "vip web is managed again, so the cluster chooses its owner"
+    );
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ fn the_loss_of_the_only_gateway_is_an_outage() {
     assert_eq!(forecast(FILE, &both), Forecast::default());
     let second_step = forecast(&both, &renumbered);
     assert!(second_step.outages.is_empty(), "{second_step:?}");
-    assert!(second_step.warnings.concat().starts_with("no vip has 10.0.0.1 any more"), "{second_step:?}");
+    assert!(second_step.warnings.concat().starts_with("no VIP has 10.0.0.1 any more"), "{second_step:?}");
 }
 
 #[test]

@@ -115,7 +115,10 @@ pub(super) fn link_count(nodes: &[Node]) -> usize {
 
 fn address(text: &str) -> anyhow::Result<IpAddr> {
     text.parse().ok().with_context(|| {
-        format!("{text:?} is no IP address; write one without a prefix length or a port, such as 192.0.2.21")
+        format!(
+            "{text:?} is not an IP address; write one without a prefix length or a port, such as \
+             192.0.2.21"
+        )
     })
 }
 

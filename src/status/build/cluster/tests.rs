@@ -359,9 +359,9 @@ fn the_reason_of_a_placement_stays_true_after_the_former_owner_has_recovered() {
     let fault = |fault| PlacementReason::Fault(id(1), fault);
     for (reason, expected) in [
         (PlacementReason::Dead(id(1)), "b had no connection to the leader"),
-        (PlacementReason::Connectivity(id(1)), "b had less connectivity"),
-        (fault(VipFault::LinkDown), "b could not own it: its interface had no carrier"),
-        (fault(VipFault::Monitor), "b could not own it: a monitor of the vip did not pass"),
+        (PlacementReason::Connectivity(id(1)), "b had worse connectivity"),
+        (fault(VipFault::LinkDown), "b could not own it (its interface had no carrier)"),
+        (fault(VipFault::Monitor), "b could not own it (a monitor of the VIP did not pass)"),
         (PlacementReason::Left(id(1)), "b was stopped"),
     ] {
         let mut report = report();

@@ -12,7 +12,8 @@ const SHORTAGE_MEMORY: Duration = Duration::from_secs(30);
 pub(super) fn shortage(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
     let Some((at, why)) = &snapshot.checks.last_shortage else { return };
     if snapshot.instant.saturating_duration_since(*at) < SHORTAGE_MEMORY {
-        let what = format!("some cannot run on this director, so their realservers keep their state: {why}");
+        let what =
+            format!("this director cannot run some checks, so their realservers keep their state: {why}");
         let finding = Code::ChecksLimited.finding("checks", what, "systemctl status lvsd; ss -s");
         list.degraded_finding(Kind::Shortage, finding);
     }

@@ -25,7 +25,8 @@ pub(super) fn lost_keys(list: &mut ProblemList<'_>, cluster: &ClusterSnapshot<'_
             ),
         };
         let what = format!(
-            "has lost the node key that [cluster] nodes lists for it, as after a reinstallation, and blocks all changes; {help}"
+            "the node has lost the node key that the configuration lists for it, as after a \
+             reinstallation, and blocks all changes; {help}"
         );
         list.degraded(Kind::Keys, Object::Node(node.name.clone()), what, command);
     }
@@ -41,8 +42,9 @@ pub(super) fn received_keys(list: &mut ProblemList<'_>, cluster: &ClusterSnapsho
         return;
     }
 
-    let what = "this witness uses the key of `lvsd cluster rotate-key` in place of its authkeys, and has rejected heartbeats with \
-                another key; if the directors have the same authkeys as this witness, set the rotated key aside";
+    let what = "this witness rejects heartbeats, because it uses the key of `lvsd cluster rotate-key` instead \
+                of its authkeys; if the directors have the same authkeys as this witness, move the file of that \
+                command away";
     let command = format!("mv {0} {0}.old && lvsd reload", shell_word(&path.to_string_lossy()));
     list.degraded(Kind::Keys, "keys".into(), what, command);
 }

@@ -31,7 +31,8 @@ pub(super) fn overflows(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
                 _ => format!("raise its limit of {} entries", usage.limit),
             };
             let what = format!(
-                "the {} table is full, so the kernel drops packets, and timeouts of checks do not count; {remedy}",
+                "the {} table is full, so the kernel drops packets, and lvsd ignores checks that time \
+                 out; {remedy}",
                 usage.table
             );
             let finding = full_table(usage, &snapshot.host.tables, what);
@@ -42,7 +43,8 @@ pub(super) fn overflows(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
 
 pub(super) fn duplicates(list: &mut ProblemList<'_>, cluster: &ClusterSnapshot<'_>) {
     for node in cluster.report.duplicates.iter() {
-        let what = "runs on two machines, of which only one gets leases; switch the copy off".to_owned();
+        let what =
+            "the node runs on two machines, of which only one can own VIPs; switch the copy off".to_owned();
         list.degraded(Kind::Duplicate, Object::Node(cluster.names.node(node)), what, "ip neighbour");
     }
 }
@@ -59,7 +61,10 @@ pub(super) fn missing_links(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>)
     }
     let present = snapshot.kernel.own_addresses();
     for link in me.links.iter().filter(|link| !link.is_loopback() && !present.contains(link)) {
-        let mut what = format!("lacks the address {link} of its `links`; add that address");
+        let mut what = format!(
+            "this machine lacks the address {link}, which is one of its heartbeat `links`; add that \
+             address"
+        );
         if cluster.report.view.nodes.len() == 1 {
             what = format!("{what}, or run `lvsd cluster change-address {link}=ADDRESS`");
         }
@@ -155,7 +160,7 @@ pub(super) fn faults(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
             }
             FaultKind::Page => (object, reason, "lvsd events"),
             FaultKind::RejectedLookup => {
-                (source(), format!("{reason}; its realservers stay as they are"), "lvsd events")
+                (source(), format!("{reason}; lvsd keeps the former realservers"), "lvsd events")
             }
             FaultKind::IncompleteLookup => (source(), reason, "lvsd events"),
             FaultKind::Route => (object, reason, "ip route show table all"),
@@ -172,23 +177,27 @@ pub(super) fn faults(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
 /// Adds the problems of this director's overrides, file and monitors.
 pub(super) fn components(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
     if snapshot.cluster.is_some() && snapshot.owned.overrides.iter().any(|entry| !entry.is_local) {
-        let what =
-            "some that were carried over are not in the cluster's document yet, so a failover can end them";
+        let what = "some `lvsd realserver` commands have not reached the other directors yet, so a failover can \
+                    undo them";
         list.degraded(Kind::UnsharedOverrides, "overrides".into(), what, "lvsd events");
     }
 
     let is_unenforced =
         snapshot.cluster.as_ref().is_some_and(|cluster| cluster.report.enforcement_error.is_some());
     if snapshot.is_realserver && is_unenforced {
-        let what = "without enforced leases, packets for this realserver may go in circles".to_owned();
+        let what =
+            "the kernel does not enforce leases, so packets for the realserver on this director may go \
+             in circles"
+                .to_owned();
         list.degraded(Kind::Enforcement, Object::Node(snapshot.node.to_string()), what, SHOW_LOG);
     }
 
     if let Some((since, _)) = snapshot.rejected {
-        let mut what = "the changed file was refused; the previous configuration is still active".to_owned();
+        let mut what =
+            "lvsd refused the changed file, and the previous configuration is still active".to_owned();
         if !snapshot.needs_restart.is_empty() {
             what = format!(
-                "{what}: a change of [cluster] {} needs a restart",
+                "{what}; a change of [cluster] {} needs a restart",
                 snapshot.needs_restart.join(", ")
             );
         }
@@ -203,7 +212,10 @@ pub(super) fn components(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
     for (monitor, record) in snapshot.health.failing_monitors() {
         let result =
             record.cause.as_ref().map(|last| format!(": {} {}", last.outcome.code, last.outcome.detail));
-        let what = format!("fails, so vips avoid this director{}", result.unwrap_or_default());
+        let what = format!(
+            "the check fails, so other directors are preferred for all VIPs{}",
+            result.unwrap_or_default()
+        );
         list.add(
             Topic::Other,
             Health::Degraded,

@@ -19,7 +19,7 @@ pub(super) fn lost_state(list: &mut ProblemList<'_>, cluster: &ClusterSnapshot<'
         let names: Vec<_> = stateless.map(|node| node.name.as_str()).collect();
         let (help, command) = way_out(cluster);
         let what = format!(
-            "no majority, since nodes without their stored state do not vote: {}; {help}",
+            "there is no majority, because nodes without their stored state do not vote ({}); {help}",
             names.join(", ")
         );
         list.add_detected(Kind::LostState, Health::Critical, "cluster".into(), what, command);
@@ -28,7 +28,8 @@ pub(super) fn lost_state(list: &mut ProblemList<'_>, cluster: &ClusterSnapshot<'
 
     super::keys::lost_keys(list, cluster);
     for node in view.nodes.iter().filter(|node| view.abstains(node)) {
-        let what = "lacks its stored state, and does not vote until it has heard the other voters and stored their document";
+        let what = "the node has lost its stored state, and does not vote until it has received the cluster \
+                    document from the other voters";
         let command = run_on(cluster, node, "lvsd status");
         list.degraded(Kind::Voters, Object::Node(node.name.clone()), what, command);
     }
@@ -68,7 +69,10 @@ fn way_out(cluster: &ClusterSnapshot<'_>) -> (String, String) {
     let survivor = directors.rev().max_by_key(|node| node.document.map(|document| document.id));
     let knows_voters = !view.node(cluster.me).is_some_and(NodeView::lacks_document);
     if let Some(survivor) = survivor.filter(|node| !knows_voters && !node.lacks_document()) {
-        return (format!("{} knows the voters", survivor.name), run_on(cluster, survivor, "lvsd status"));
+        return (
+            format!("see the status on {}, which knows the voters", survivor.name),
+            run_on(cluster, survivor, "lvsd status"),
+        );
     }
 
     if let Some(node) = silent_members(view).min_by_key(|node| !node.is_voter) {
@@ -82,7 +86,7 @@ fn way_out(cluster: &ClusterSnapshot<'_>) -> (String, String) {
     let has_only_witness_state =
         survivor.is_some_and(NodeView::lacks_document) && !view.nodes.iter().all(NodeView::lacks_document);
     let first_step = if has_only_witness_state { "stop each witness, " } else { "" };
-    let help = format!("{first_step}recover on one director, and let the other nodes join again");
+    let help = format!("{first_step}run `{RECOVER}` on one director, and let the other nodes join again");
     (help, survivor.map_or_else(|| RECOVER.to_owned(), |node| run_on(cluster, node, RECOVER)))
 }
 

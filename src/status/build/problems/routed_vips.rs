@@ -55,7 +55,8 @@ fn route(list: &mut ProblemList<'_>, context: &RoutedVipContext<'_>, vip: &Route
     let served_counts: Vec<u8> = advertisers.filter_map(|director| director.serving).collect();
     let none_serves = !served_counts.is_empty() && served_counts.iter().all(|count| *count == 0);
     if vip.services > 0 && none_serves {
-        let what = "no director that advertises it has a realserver for it; find out why the checks of its services fail";
+        let what = "no director that advertises the VIP has a working realserver for it; find out why the \
+                    checks of its services fail";
         list.add_detected(Kind::Unserved, Health::Critical, object(), what.to_owned(), explain_command(vip));
         return;
     }
@@ -67,7 +68,7 @@ fn route(list: &mut ProblemList<'_>, context: &RoutedVipContext<'_>, vip: &Route
     if vip.state != RouteState::Advertised && should_advertise {
         let is_served = vip.advertisers().next().is_some();
         let severity = if is_served { Health::Degraded } else { Health::Critical };
-        let what = format!("this director does not advertise it: {}", vip.reason);
+        let what = format!("this director does not advertise the VIP: {}", vip.reason);
         list.add_detected(Kind::NotAdvertised, severity, object(), what, explain_command(vip));
     }
 }
@@ -83,9 +84,9 @@ fn selections(list: &mut ProblemList<'_>, context: &RoutedVipContext<'_>, vip: &
         let both_are_online = context.is_online(node) && context.is_online(context.node);
         if is_lasting && has_same_file && both_are_online {
             let what = format!(
-                "{node} selects other realservers than this director, so connections break when routers choose \
-                 another director; compare `lvsd status` on both: checks differ, or an operator drained or disabled \
-                 a realserver on one of them only"
+                "{node} selects other realservers than this director, so connections break when routers \
+                 choose another director; compare the checks and the drained or disabled realservers in \
+                 `lvsd status` on both"
             );
             let command = format!("ssh {} lvsd status", operand(&node));
             list.add(Topic::Other, Health::Degraded, Object::Vip(vip.name.clone()), what, command, since);
@@ -103,8 +104,8 @@ fn networks(list: &mut ProblemList<'_>, context: &RoutedVipContext<'_>, vip: &Ro
         if let Some(InterfaceAddress { interface, net }) = context.addresses.iter().find(contains) {
             let protocol = if address.is_ipv4() { "ARP" } else { "neighbour discovery" };
             let what = format!(
-                "{address} is in the network {} of {interface}: hosts there look for it by {protocol} instead of \
-                 sending to a router; use an address that is in no network of the directors",
+                "{address} is in the network {} of {interface}, so hosts there look for it by {protocol} \
+                 instead of sending to a router; use an address outside the directors' networks",
                 net.trunc()
             );
             let command = format!("ip address show {}", shell_word(interface.as_str()));

@@ -19,7 +19,8 @@ pub(super) fn vip_monitors(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>, 
     }
     let needs_level = status.vips.iter().any(|vip| vip.with.is_some() || !vip.monitors.is_empty());
     if needs_level && !cluster.report.view.format_level.has(Feature::VipMonitors) {
-        let what = "a node has an earlier version of lvsd, which ignores `with` and `monitor` of vips; upgrade all nodes";
+        let what = "a node has an earlier version of lvsd, which ignores `with` and `monitor` of VIPs; upgrade \
+                    all nodes";
         list.degraded(Kind::EarlierRelease, "cluster".into(), what, "lvsd --version");
     }
 }
@@ -33,7 +34,8 @@ fn several_primaries(list: &mut ProblemList<'_>, vip: &Vip, config: &config::Vip
             && monitor.passes_on.len() > 1
         {
             let what = format!(
-                "the monitor {} finds a primary on {}; stop the former one",
+                "the monitor {} finds several primaries, on {}; find out which database should be the \
+                 primary, and stop the other",
                 monitor.name,
                 monitor.passes_on.join(" and ")
             );

@@ -93,7 +93,7 @@ fn each_director_has_a_reason() {
             "the other one has another file",
             route(Advertised, Some(2)),
             |view| view.nodes[1].status.routed_vips.clear(),
-            ["can serve 2 of 2 services", "its file lacks this routed vip, or its lvsd is too old for it"],
+            ["can serve 2 of 2 services", "its file lacks this routed VIP, or its lvsd is too old for it"],
         ),
         (
             "an error of the kernel",

@@ -73,7 +73,7 @@ pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<
             && now.model.standby.iter().any(|node| problem["object"] == format!("node {}", NAMES[*node]))
     };
     let is_about_slow_disk = |problem: &Value| {
-        problem["what"].as_str().unwrap().starts_with("is on a slow disk") && history.had_slow_disks()
+        problem["what"].as_str().unwrap().contains("is on a slow disk") && history.had_slow_disks()
     };
     let is_explained = !problems.is_empty()
         && problems

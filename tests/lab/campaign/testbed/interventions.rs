@@ -73,7 +73,7 @@ impl Testbed {
         let director = &self.cluster.directors[node];
         match kind {
             OldFile::BeforeJoin => {
-                self.until_problem(node, "the changed file was refused");
+                self.until_problem(node, "lvsd refused the changed file");
                 wrong_files::keep_members(director, model, node, kind)?;
             }
             OldFile::WithoutCluster => {

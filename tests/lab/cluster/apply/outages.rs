@@ -19,7 +19,7 @@ use super::{file, start};
 
 const REFUSED: &str = "nothing was changed";
 const REVERTED: &str = "returned to the former file";
-const NO_PATH: &str = "no realserver of service http answers through the vip";
+const NO_PATH: &str = "no realserver of service http answers through the VIP";
 
 /// A service with direct routing to the host with this last part of its address.
 fn service(host: u8) -> String {
@@ -247,7 +247,7 @@ fn a_single_director_undoes_only_the_outages_that_the_file_causes() {
 
     topology.director.run(["ip", "link", "add", "unplugged", "type", "dummy"]);
     director.fail_to_apply(&good.replace("eth0", "unplugged"), &[REFUSED, "has no carrier"]);
-    director.fail_to_apply(&good.replace("205/24", "250/24"), &[REFUSED, "no vip has its address"]);
+    director.fail_to_apply(&good.replace("205/24", "250/24"), &[REFUSED, "no VIP has its address"]);
     let route = "routes = [{ to = '192.168.71.101', interface = 'eth1' }]\ninterface";
     director.fail_to_apply(&good.replacen("interface", route, 1), &[REVERTED, "service http"]);
     until_served(&director, &topology.client);
@@ -333,7 +333,7 @@ fn the_loss_of_one_family_or_of_source_nat_is_refused_or_reverted() {
     director
         .fail_to_apply(&good.replace("::101", "::109"), &[REFUSED, "http (IPv6) would have no realserver"]);
     director
-        .fail_to_apply(&good.replace("::101", "::102"), &[REVERTED, "http (IPv6) answers through the vip"]);
+        .fail_to_apply(&good.replace("::101", "::102"), &[REVERTED, "http (IPv6) answers through the VIP"]);
     until("the client is served by IPv6", || topology.client.request(&format!("[{VIP6}]:80")).is_ok());
 
     // Source NAT has no check through the VIP that could have passed before.

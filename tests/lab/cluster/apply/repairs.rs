@@ -96,7 +96,7 @@ fn a_repair_beside_a_dead_director_outlasts_its_return() {
 
     first.start();
     until_healthy(&network, [&first, &second, &witness]);
-    assert!(second.lvsd.expect_exit(1, &supersede).contains("leave --supersede out"));
+    assert!(second.lvsd.expect_exit(1, &supersede).contains("omit --supersede"));
     assert_eq!(second.lvsd.file(), latest);
     assert_eq!(second.lvsd.history()["current"], version);
 }

@@ -61,5 +61,5 @@ fn restarts_add_a_link_that_a_rollback_keeps() {
     director.expect_exit(0, &format!("rollback {version}"));
     assert_eq!(edit::nodes(director.file().as_bytes()), edit::nodes(file.as_bytes()));
     let warnings = director.expect_exit(0, &format!("check --node lb1 {}", director.config().display()));
-    assert!(!warnings.contains("single heartbeat link"), "{warnings}");
+    assert!(!warnings.contains("only one heartbeat link"), "{warnings}");
 }

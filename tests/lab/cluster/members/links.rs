@@ -41,7 +41,7 @@ fn the_advised_link_is_added_under_load_and_outlasts_the_first_link() {
     let all = [&first, &second, &witness];
     let check = || first.lvsd.expect_exit(0, &format!("check --node lb1 {}", first.lvsd.config().display()));
     let warnings = check();
-    let (_, advice) = warnings.split_once("a single heartbeat link").expect(&warnings);
+    let (_, advice) = warnings.split_once("only one heartbeat link").expect(&warnings);
     let mut command = quoted(advice).to_owned();
     for number in 1..=3 {
         command = command.replacen("ADDRESS", &format!("192.168.71.3{number}"), 1);
@@ -52,10 +52,10 @@ fn the_advised_link_is_added_under_load_and_outlasts_the_first_link() {
     let load = Load::start(&network.client, &format!("{VIP}:80"), 4);
 
     assert_refused(&first, &ADD_LINK.replace(".33", ".39"), "lb3: 192.168.71.39 is not an address");
-    assert_refused(&first, &ADD_LINK.replace("192.168.71.31", VIP), "would move with the vip");
+    assert_refused(&first, &ADD_LINK.replace("192.168.71.31", VIP), "would move with the VIP");
     let output = shell(&first, &command);
     assert!(output.contains("link 2 works"), "{output}");
-    assert!(!check().contains("a single heartbeat link"));
+    assert!(!check().contains("only one heartbeat link"));
     assert_eq!(count_events(&second, &["sync_failed"]), sync_failures);
 
     for machine in all {

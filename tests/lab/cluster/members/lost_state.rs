@@ -25,7 +25,7 @@ fn voters_abstain_until_they_have_caught_up_or_the_cluster_is_recovered() {
     lose_state(&mut witness);
     second.start();
     witness.start();
-    assert_eq!(command_for(&second, "do not vote: lb3; start lb1"), "ssh lb1 systemctl status lvsd");
+    assert_eq!(command_for(&second, "do not vote (lb3); start lb1"), "ssh lb1 systemctl status lvsd");
     witness.lvsd.stop(Signal::SIGKILL);
     witness.start();
     throughout(HOLD_OFF, "lb2 has no majority", || !second.status().cluster.unwrap().quorate);
@@ -43,7 +43,7 @@ fn voters_abstain_until_they_have_caught_up_or_the_cluster_is_recovered() {
     second.start();
     witness.start();
     assert_eq!(command_for(&second, "lb1 knows the voters"), "ssh lb1 lvsd status");
-    let command = command_for(&first, "do not vote: lb2, lb3; recover");
+    let command = command_for(&first, "do not vote (lb2, lb3); run `lvsd cluster recover`");
     shell(&first, &format!("{command} --yes"));
     until("lb1 serves alone", is_served);
     for (machine, role) in [(&mut second, ""), (&mut witness, " --witness")] {

@@ -22,7 +22,7 @@ fn join(network: &ThreeDirectors, number: usize, member: &Machine, role: &str) -
 }
 
 fn has_refused_file(machine: &Machine) -> bool {
-    machine.status().problems.iter().any(|problem| problem.what.contains("file was refused"))
+    machine.status().problems.iter().any(|problem| problem.what.contains("refused the changed file"))
 }
 
 #[track_caller]

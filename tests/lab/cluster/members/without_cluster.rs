@@ -45,7 +45,7 @@ fn the_file_from_before_init_gives_the_vip_no_second_owner() {
     fs::rename(&keys, keys.with_extension("away")).unwrap();
     second.lvsd.launch(&["--node", "lb2"]);
     assert!(!second.lvsd.wait().success());
-    assert!(second.lvsd.log().contains("runs with the same vips"));
+    assert!(second.lvsd.log().contains("runs with the same VIPs"));
     assert!(first.has_vip() && !second.has_vip());
     fs::rename(keys.with_extension("away"), &keys).unwrap();
     second.start();

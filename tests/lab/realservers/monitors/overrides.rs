@@ -37,7 +37,7 @@ fn overrides_survive_restarts() {
     let message = set_override(&director, "drain", "rs2");
     assert_eq!(
         message,
-        "web/rs2: gets no new connections; 1 connection is left; only on this director, which has no cluster\n"
+        "web/rs2: it gets no new connections; 1 connection is left; this applies only on this director, which has no cluster\n"
     );
     for round in ["drained", "drained and killed"] {
         assert_eq!(weights(&topology.director)["80"][RS2], 0, "{round}");
@@ -56,7 +56,8 @@ fn overrides_survive_restarts() {
     }
 
     assert!(
-        set_override(&director, "enable", "rs2").starts_with("web/rs2: override removed; its checks decide")
+        set_override(&director, "enable", "rs2")
+            .starts_with("web/rs2: it is enabled, so its checks decide whether it serves")
     );
     until_realserver(&director, "web", "rs2", RealserverState::Up);
     assert_eq!(weights(&topology.director)["80"][RS2], 1);

@@ -80,7 +80,7 @@ fn a_realserver_that_answers_only_clients_is_not_said_to_fail_them() {
     until("there is a problem", || status(&director).problems.iter().any(|it| it.what.ends_with(SERVICE)));
     assert_eq!(topology.client.request(SERVICE).unwrap(), "rs1");
     let problems = status(&director).problems;
-    assert!(problems[0].what.contains("does not answer this director"), "{problems:?}");
+    assert!(problems[0].what.contains("does not answer through the VIP"), "{problems:?}");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_firewall_of_the_director_removes_no_realserver() {
         until_realserver(&director, "web", name, RealserverState::Held);
     }
     let reason = until_service(&director, "web", ServiceState::Panic).reason;
-    assert!(reason.contains("none passes through the vip"), "{reason}");
+    assert!(reason.contains("none passes through the VIP"), "{reason}");
     until_saved(&director, "true", 3);
     director.stop(Signal::SIGKILL);
     director.start_again();

@@ -205,7 +205,7 @@ fn judge(Probe { monitor, is_conclusive, .. }: &Probe, outcome: Option<&Outcome>
     } else {
         Fail
     };
-    let remark = if bypasses_vip { ", tried without the vip" } else { "" };
+    let remark = if bypasses_vip { ", tried without the VIP" } else { "" };
     (verdict, format!("{}{remark}", outcome.detail))
 }
 

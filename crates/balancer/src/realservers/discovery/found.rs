@@ -37,11 +37,11 @@ impl From<Vec<Server>> for Found {
 /// Why the realservers of a DNS name or file could not be looked up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Error {
-    #[error("it has more realservers than the limit of {MAX_SERVERS} for a name in DNS")]
+    #[error("the name has more realservers than the limit of {MAX_SERVERS}")]
     TooMany,
-    #[error("the answer is truncated; permit TCP to the name server")]
+    #[error("the DNS answer is truncated; permit TCP to the name server")]
     Truncated,
-    #[error("there is no such name; write it with its whole domain")]
+    #[error("DNS has no such name; write it with its whole domain")]
     NoSuchName,
     #[error("{0}")]
     Failed(String),

@@ -20,11 +20,11 @@ const MAX_SHOWN: usize = 80;
 pub enum Error {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it has more than 8 MiB")]
+    #[error("the file is larger than 8 MiB")]
     TooLarge,
-    #[error("it is a pipe, which cannot be read repeatedly")]
+    #[error("the file is a pipe, which cannot be read repeatedly")]
     Pipe,
-    #[error("it has no realservers")]
+    #[error("the file lists no realservers")]
     Empty,
     #[error("line {0} is not an address: {1:?}")]
     Line(usize, String),

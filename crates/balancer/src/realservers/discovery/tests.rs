@@ -41,10 +41,10 @@ fn a_lookup_returns_sorted_realservers_or_an_error_for_each_source() {
     // (source, result)
     let table = [
         (file("list", b"192.0.2.11\n192.0.2.10\n192.0.2.11\n"), servers(&["192.0.2.10", "192.0.2.11"])),
-        (file("empty", b"# nothing\n"), Err("it has no realservers")),
+        (file("empty", b"# nothing\n"), Err("the file lists no realservers")),
         (file("binary", b"\xff"), Err("line 1 is not an address: \"\u{ff}\"")),
         (file("mark", b"\xef\xbb\xbf192.0.2.10 # caf\xe9\r\n"), servers(&["192.0.2.10"])),
-        (file("long", "#\n".repeat(5 * 1024 * 1024).as_bytes()), Err("it has more than 8 MiB")),
+        (file("long", "#\n".repeat(5 * 1024 * 1024).as_bytes()), Err("the file is larger than 8 MiB")),
         (Source::File(directory.path().into()), Err("Is a directory (os error 21)")),
         (Source::File(directory.path().join("absent")), Err("No such file or directory (os error 2)")),
         (Source::Host("127.0.0.1".to_owned()), servers(&["127.0.0.1"])),

@@ -222,7 +222,9 @@ impl Reconciler {
         let pause = if result.is_ok() { PAUSE } else { RETRY };
         self.expiry.earliest = Some(end + pause);
         if !had_failed && let Err(error) = result {
-            let what = format!("cannot end those of dead realservers: {error}");
+            let what = format!(
+                "lvsd cannot remove the IPVS connections of dead realservers, and tries again: {error}"
+            );
             self.events.record(Kind::KernelError, Object::Connections, what, Cause::Check);
         }
 
@@ -293,10 +295,11 @@ impl Reconciler {
         let describe = |(service, endpoint): (ServiceId, Endpoint)| {
             let state = if dead.contains(&(service, endpoint)) { "dead" } else { "removed" };
             let what = format!(
-                "{endpoint} is {state}; its connections were ended, but some waiting clients may not have been told"
+                "{endpoint} is {state}, so lvsd ended its connections; some waiting clients may have got \
+                 no TCP reset"
             );
             (self.service_name(service), what)
         };
-        self.events.record_all(Kind::ConnectionsExpired, untold, describe, "not listed", Cause::Check);
+        self.events.record_all(Kind::ConnectionsExpired, untold, describe, Cause::Check);
     }
 }

@@ -404,8 +404,9 @@ fn differences_from_the_file_are_described() {
     assert_eq!(
         found,
         [
-            "was missing; missing: 10.0.0.1:80",
-            "missing: 10.0.0.2:80; not in the file: 10.0.0.3:80; 10.0.0.1:80 had weight 5, not 1",
+            "the service was missing; the service lacked 10.0.0.1:80",
+            "the service lacked 10.0.0.2:80; the configuration does not have 10.0.0.3:80; 10.0.0.1:80 \
+             had weight 5, not 1",
         ]
     );
     assert_eq!(

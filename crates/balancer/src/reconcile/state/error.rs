@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 pub enum StoreError {
     #[error("another lvsd is running: it holds {0}")]
     Busy(PathBuf),
-    #[error("{attempt} {path}: {cause}", path = path.display())]
+    #[error("cannot {attempt} {path}: {cause}", path = path.display())]
     Io { attempt: &'static str, path: PathBuf, cause: io::Error },
 }
 

@@ -65,19 +65,19 @@ const TABLE: &[(&str, &str, &str, &[&str])] = &[
         "an unknown vip in a location",
         "vip = \"web\"\nscore",
         "vip = \"wob\"\nscore",
-        &["error[unknown-vip] location up: there is no vip called \"wob\"; the vips are web, mail"],
+        &["error[unknown-vip] location up: there is no VIP called \"wob\"; the VIPs are web, mail"],
     ),
     (
         "an unknown vip in a colocation",
         "with = \"web\"",
         "with = \"wob\"",
-        &["error[unknown-vip] colocation apart: there is no vip called \"wob\"; the vips are web, mail"],
+        &["error[unknown-vip] colocation apart: there is no VIP called \"wob\"; the VIPs are web, mail"],
     ),
     (
         "an unknown vip in an order",
         "[[colocation]]",
         "[[order]]\nid = \"o\"\nfirst = \"x\"\nthen = \"web\"\n[[colocation]]",
-        &["error[unknown-vip] order o: there is no vip called \"x\"; the vips are web, mail"],
+        &["error[unknown-vip] order o: there is no VIP called \"x\"; the VIPs are web, mail"],
     ),
     (
         "a move of an unknown vip to an unknown node",
@@ -85,14 +85,15 @@ const TABLE: &[(&str, &str, &str, &[&str])] = &[
         "[[move]]\nvip = \"x\"\nnode = \"y\"\n[[colocation]]",
         &[
             "error[unknown-node] move of x: there is no node called \"y\"; the directors are a, b",
-            "error[unknown-vip] move of x: there is no vip called \"x\"; the vips are web, mail",
+            "error[unknown-vip] move of x: there is no VIP called \"x\"; the VIPs are web, mail",
         ],
     ),
     (
         "failures at a witness",
         "[[colocation]]",
         "[[failure]]\nvip = \"web\"\nnode = \"w\"\ncount = 1\n[[colocation]]",
-        &["error[witness] failures of web at w: w is a witness and cannot own vips; the directors are a, b"],
+        &["error[witness] failures of web at w: w is a witness and cannot own VIPs; the directors are \
+           a, b"],
     ),
     (
         "a preference for an unknown node",
@@ -104,7 +105,7 @@ const TABLE: &[(&str, &str, &str, &[&str])] = &[
         "a preference for a witness",
         "{ a = 200 }",
         "{ w = 200 }",
-        &["error[witness] vip web: w is a witness and cannot own vips; the directors are a, b"],
+        &["error[witness] vip web: w is a witness and cannot own VIPs; the directors are a, b"],
     ),
     (
         "a vip that depends on itself",
@@ -202,17 +203,16 @@ const TABLE: &[(&str, &str, &str, &[&str])] = &[
         "an unsafe policy",
         "\"stop\"",
         "\"ignore\"",
-        &[
-            "warning[unsafe-policy] properties: directors without a majority take over all vips, although the majority owns them; set no_quorum_policy = \"stop\" in the file, and add a witness",
-        ],
+        &["warning[unsafe-policy] properties: directors without a majority take over all VIPs, \
+           although the majority owns them; set no_quorum_policy = \"stop\" in the file, and add a \
+           witness"],
     ),
     (
         "all directors in standby",
         "name = \"a\"\n\n[[node]]\nname = \"b\"",
         "name = \"a\"\nstandby = true\n\n[[node]]\nname = \"b\"\nstandby = true",
-        &[
-            "warning[all-standby] nodes: all directors are in standby: no vip has an owner; use `lvsd node online NODE`",
-        ],
+        &["warning[all-standby] nodes: all directors are in standby, so no VIP has an owner; use \
+           `lvsd node online NODE`"],
     ),
 ];
 

@@ -115,7 +115,7 @@ fn the_explanation_names_the_deciding_reason() {
             "",
             |view| view.vips[1].owner = None,
             "mail",
-            "mail is placed on b, because a has the same score (0) and more vips",
+            "mail is placed on b, because a has the same score (0) and more VIPs",
         ),
         (
             "a node that does not hear the DC",

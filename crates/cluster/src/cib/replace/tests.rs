@@ -17,7 +17,7 @@ fn version(text: &str) -> Version {
 #[test]
 fn a_draft_lists_changes_moves_and_outages() {
     let unchanged = draft(|text| text).unwrap();
-    assert_eq!((unchanged.changes.len(), unchanged.moves), (0, vec!["no vip would move".to_owned()]));
+    assert_eq!((unchanged.changes.len(), unchanged.moves), (0, vec!["no VIP would move".to_owned()]));
     assert_eq!((unchanged.base, unchanged.cib.version), (version("0.5.0"), version("0.5.0")));
 
     let standby = draft(|text| text.replace("name = \"a\"\n", "name = \"a\"\nstandby = true\n")).unwrap();
@@ -84,7 +84,7 @@ fn a_document_based_on_an_earlier_version_is_refused() {
     assert!(expecting("0.5.0").is_ok());
     assert_eq!(
         expecting("0.4.0").unwrap_err().to_string(),
-        "the document has changed: its version is 0.5.0, not 0.4.0; query it again"
+        "the cluster document has changed, and has version 0.5.0, not 0.4.0; query it again"
     );
 }
 

@@ -10,11 +10,11 @@ use crate::peers::PeerError;
 /// Why a node has not answered. The text is written to follow the node's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    #[error("the streams of this node are starting; try again")]
+    #[error("this node is still starting its connections to the others; try again")]
     Starting,
     #[error("apply is not turned on for this node; run `lvsd allow-apply` here")]
     OffHere,
-    #[error("its key is not pinned on this node; run `lvsd allow-apply` on all nodes")]
+    #[error("this node does not trust its public key yet; run `lvsd allow-apply` on all nodes")]
     NotPinned,
     #[error(
         "its TCP port {port} cannot be reached: {cause}; check that lvsd runs there, and that firewalls allow this port"
@@ -25,7 +25,8 @@ pub enum CallError {
     #[error("apply is not turned on; run `lvsd allow-apply` there")]
     OffThere,
     #[error(
-        "it has another key than the pinned one; if it was replaced, run `lvsd allow-apply` on all nodes"
+        "its public key differs from the one that this node trusts; if it was replaced, run \
+         `lvsd allow-apply` on all nodes"
     )]
     OtherKey,
     /// With the name of the node.
@@ -35,7 +36,7 @@ pub enum CallError {
         operand(.0)
     )]
     LostKey(String),
-    #[error("it has pinned another key for this node, or none; run `lvsd allow-apply` there")]
+    #[error("it does not trust the public key of this node; run `lvsd allow-apply` there")]
     KeyRefused,
     #[error("the request is longer than {0} bytes")]
     TooLong(usize),

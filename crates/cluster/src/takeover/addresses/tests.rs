@@ -96,7 +96,10 @@ fn the_removal_of_an_address_by_a_reload_is_retried() {
     fake.state().failing = [Call::Remove].into();
     addresses.configure(&[vip(WEB, &["192.0.2.1/24"])]);
     run(&mut addresses, 1, 1000);
-    assert_eq!(events(&mut addresses), ["InterfaceError(\"remove 2001:db8::1/64 from eth0: refused\")"]);
+    assert_eq!(
+        events(&mut addresses),
+        ["InterfaceError(\"cannot remove 2001:db8::1/64 from eth0: refused\")"]
+    );
     fake.state().failing.clear();
     run(&mut addresses, 1000, 2000);
     assert_eq!(fake.state().addresses, [on_eth0("192.0.2.1/24")].into());

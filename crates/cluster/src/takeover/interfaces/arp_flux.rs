@@ -58,7 +58,7 @@ impl ArpFlux {
             self.listener = match PacketListener::arp_for(targets.keys().copied()) {
                 Ok(listener) => Some(listener),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot find further interfaces that answer ARP for vips");
+                    tracing::warn!(%error, "cannot find further interfaces that answer ARP for VIPs");
                     None
                 }
             };

@@ -111,7 +111,7 @@ impl Component {
     fn obstacle(&self, command: &str) -> Obstacle<'_> {
         let is_file = self.mode & S_IFMT == S_IFREG;
         let at = self.path.to_string_lossy();
-        let remedy = if is_file { format!("{command} {}", shell_word(&at)) } else { COPY.to_owned() };
+        let remedy = if is_file { format!("run `{command} {}`", shell_word(&at)) } else { COPY.to_owned() };
         Obstacle { at, remedy }
     }
 

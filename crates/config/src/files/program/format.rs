@@ -159,9 +159,10 @@ impl Defect {
                 &format!("its loader {} is missing", quoted(name)),
                 "use a build for the processor and the C library of this machine",
             ),
-            Self::UnknownFormat => {
-                because("it is neither a script in UTF-8 nor a program for Linux", "is it the right file?")
-            }
+            Self::UnknownFormat => because(
+                "it is neither a script in UTF-8 nor a program for Linux",
+                "check that this is the right file",
+            ),
         }
     }
 }

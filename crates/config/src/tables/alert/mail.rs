@@ -39,7 +39,11 @@ pub(super) fn mail(section: &Section<'_>) -> Result<Mail, Reported> {
 
     let to = to?;
     if to.is_empty() {
-        return Err(section.problems.add(section.key_or_table_span("mail"), "this alert tells nobody", TO));
+        return Err(section.problems.add(
+            section.key_or_table_span("mail"),
+            "this alert has no recipient",
+            TO,
+        ));
     }
     let server = server?.unwrap_or_else(|| Secret::new(Url::parse(LOCAL_SERVER).expect("a valid URL")));
     let mail = Mail { to, from: from?, server, password: password? };
@@ -89,9 +93,9 @@ fn check_parameters(section: &Section<'_>, url: &Url) {
 fn check_login(section: &Section<'_>, mail: &Mail) -> Result<(), Reported> {
     let url = mail.server.expose();
     if let Some(span) = section.key_span("password_file") {
-        let help = "write smtp = \"smtps://USER@mail.example.com\", or take `password_file` out";
+        let help = "write smtp = \"smtps://USER@mail.example.com\", or remove `password_file`";
         if url.password().is_some() {
-            return Err(section.problems.add(span, "`smtp` has a password already", help));
+            return Err(section.problems.add(span, "`smtp` already has a password", help));
         }
         if url.username().is_empty() {
             section.not_misspelt("smtp")?;

@@ -252,17 +252,17 @@ fn alternative(text: &str) -> Result<Alternative, PeriodError> {
     let mut scales = Alternative::new();
     let mut rest = text.trim();
     if rest.is_empty() {
-        return Err(PeriodError::new(",", "has nothing on one of its sides"));
+        return Err(PeriodError::new(",", "lacks a value on one side"));
     }
     while !rest.is_empty() {
         let (name, behind) =
-            rest.split_once('{').ok_or_else(|| PeriodError::new(rest, "has no {values} behind it"))?;
+            rest.split_once('{').ok_or_else(|| PeriodError::new(rest, "is not followed by {values}"))?;
         let (values, next) =
             behind.split_once('}').ok_or_else(|| PeriodError::new(rest, "has no closing brace"))?;
         let grammar = SCALES
             .iter()
             .find(|grammar| grammar.names.contains(&name.trim()))
-            .ok_or_else(|| PeriodError::new(name, "is none of yr mo wk yd md wd hr min sec"))?;
+            .ok_or_else(|| PeriodError::new(name, "is not one of yr mo wk yd md wd hr min sec"))?;
         let ranges = grammar.ranges(values)?;
         if ranges.is_empty() {
             return Err(PeriodError::new(name, "has no values"));

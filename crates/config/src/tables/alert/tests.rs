@@ -45,15 +45,15 @@ fn secrets_that_leave_the_machine_without_tls_cause_a_warning() {
 #[test]
 fn a_problem_does_not_quote_the_file_of_a_secret() {
     let table = [
-        ("webhook = { file = 'secret' }", "neither http nor https"),
-        ("webhook = 'https://a'\nheaders = { A = { file = 'secret' } }", "not the value of a header"),
+        ("webhook = { file = 'secret' }", "does not begin with http://"),
+        ("webhook = 'https://a'\nheaders = { A = { file = 'secret' } }", "not a valid header value"),
         (
             "webhook = 'https://a'\nformat = 'pagerduty'\nrouting_key = { file = 'secret' }",
             "not a routing key",
         ),
         ("mail = 'a@b'\nsmtp = { file = 'secret' }", "not the URL of a mail server"),
         ("mail = 'a@b'\npassword_file = 'secret'", "has no user"),
-        ("mail = 'a@b'\nsmtp = 'smtps://a:b@c'\npassword_file = 'secret'", "has a password already"),
+        ("mail = 'a@b'\nsmtp = 'smtps://a:b@c'\npassword_file = 'secret'", "already has a password"),
     ];
     for (keys, expected) in table {
         let report = parse(keys, "hidden:\u{e9}").unwrap_err().with_excerpts(false).to_string();

@@ -79,11 +79,11 @@ pub(super) fn webhook(section: &Section<'_>) -> Result<Webhook, Reported> {
     let format = format(section);
     let headers = secret::headers(section, HEADERS_HELP, |name| {
         if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(name) {
-            Err(Fault::new(format!("lvsd itself writes the header `{name}`"), "take it out"))
+            Err(Fault::new(format!("lvsd sets the header `{name}` itself"), "remove it"))
         } else if name == AUTHORIZATION && url.as_ref().is_ok_and(|url| has_login(url.expose())) {
             Err(Fault::new(
-                "the URL has a login already",
-                "take out this header, or the user and password in `webhook`",
+                "the URL already has a user and password",
+                "remove this header, or the user and password in `webhook`",
             ))
         } else {
             Ok(())
@@ -105,7 +105,7 @@ pub(super) fn webhook(section: &Section<'_>) -> Result<Webhook, Reported> {
 fn url(text: &str) -> Result<Url, Fault> {
     match Url::parse(text) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(url),
-        Ok(_) => Err(Fault::new("this URL begins with neither http nor https", URL_HELP)),
+        Ok(_) => Err(Fault::new("this URL does not begin with http:// or https://", URL_HELP)),
         Err(cause) => Err(Fault::new(format!("this is not a URL: {cause}"), URL_HELP)),
     }
 }
@@ -127,7 +127,7 @@ fn format(section: &Section<'_>) -> Result<WebhookFormat, Reported> {
     }
     if let Some(span) = section.key_span("routing_key") {
         section.not_misspelt("format")?;
-        let help = "write format = \"pagerduty\", or take `routing_key` out";
+        let help = "write format = \"pagerduty\", or remove `routing_key`";
         return Err(section.problems.add(span, "`routing_key` is only for PagerDuty", help));
     }
     Ok(format.cloned().unwrap_or(Lvsd))

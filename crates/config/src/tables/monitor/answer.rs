@@ -33,9 +33,10 @@ pub(super) fn expected(section: &Section<'_>, regexes: &RegexCache) -> Result<Op
     section.exclusive("contains", "matches")?;
     let contains =
         section.optional("contains", |value| match value::text(value, "write contains = \"OK\"")? {
-            "" => {
-                Err(Fault::new("every answer contains nothing", "write what it must contain, or take it out"))
-            }
+            "" => Err(Fault::new(
+                "an empty `contains` matches every answer",
+                "write the text that the answer must contain, or remove the key",
+            )),
             text => Ok(Expected::Contains(text.into())),
         });
     let matches = section.optional("matches", |value| regex(value, regexes));
@@ -49,12 +50,13 @@ fn regex(value: &DeValue<'_>, regexes: &RegexCache) -> Result<Expected, Fault> {
         Ok(regex) => Ok(Expected::Matches(regex)),
         Err(regex::Error::Syntax(report)) => {
             let (drawing, cause) = report.trim_end().rsplit_once("\nerror: ").unwrap_or(("", &report));
-            let what = format!("this is not a regular expression: {}", cause.replace(char::is_control, " "));
+            let what =
+                format!("this is not a valid regular expression: {}", cause.replace(char::is_control, " "));
             // The `regex` error marks the mistake with a caret. Show that drawing only if the expression is short, printable ASCII.
             let is_printable = text.len() <= 80 && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
             match drawing.split_once('\n') {
                 Some((_, drawing)) if is_printable => {
-                    Err(Fault::new(what, format!("it goes wrong here:\n{drawing}")))
+                    Err(Fault::new(what, format!("the error is here:\n{drawing}")))
                 }
                 _ => Err(Fault::new(what, HELP)),
             }

@@ -35,11 +35,11 @@ pub(super) fn postgresql(section: &Section<'_>) -> Result<Database, Reported> {
 pub(super) fn redis(section: &Section<'_>) -> Result<Database, Reported> {
     let required: &[&str] = if section.get("user").is_some() { &["password_file"] } else { &[] };
     let min_replicas = section.optional("min_replicas", value::integer(0..=100));
-    let mut login = login(section, required, "add password_file = \"redis\", or take `user` out")?;
+    let mut login = login(section, required, "add password_file = \"redis\", or remove `user`")?;
     login.min_replicas = min_replicas?.unwrap_or_default();
     if login.min_replicas > 0 && login.role == Some(DatabaseRole::Replica) {
-        let what = "`min_replicas` concerns only a primary";
-        let help = "take it out, or write role = \"primary\"";
+        let what = "`min_replicas` applies only to a primary";
+        let help = "remove it, or write role = \"primary\"";
         return Err(section.problems.add(section.key_or_table_span("min_replicas"), what, help));
     }
     Ok(login)

@@ -29,9 +29,9 @@ const LARGEST_MAX_BODY: u32 = 1024 * 1024;
 /// The HTTP headers that a monitor generates itself, each with the advice shown if the configuration sets it.
 const OWN_HEADERS: [(&str, &str); 4] = [
     ("host", "write host = \"www.example.com\" beside `headers`"),
-    ("connection", "take it out: every check has a connection of its own"),
-    ("content-length", "take it out: the request has no body"),
-    ("transfer-encoding", "take it out: the request has no body"),
+    ("connection", "remove it, because every check has its own connection"),
+    ("content-length", "remove it, because the request has no body"),
+    ("transfer-encoding", "remove it, because the request has no body"),
 ];
 
 /// Reads the keys of an HTTP monitor, except for the TLS keys.
@@ -51,8 +51,8 @@ pub(super) fn http(section: &Section<'_>, regexes: &RegexCache) -> Result<Http, 
         && at.value > 0
         && section.raw_text("via") == Some("vip")
     {
-        let what = "a check through the VIP cannot follow redirections";
-        return Err(section.problems.add(at.span, what, "take it out, and write the final `path`"));
+        let what = "a check through the VIP cannot follow redirects";
+        return Err(section.problems.add(at.span, what, "remove it, and write the final `path`"));
     }
     let method = method?;
     let body = body?;
@@ -69,7 +69,7 @@ pub(super) fn http(section: &Section<'_>, regexes: &RegexCache) -> Result<Http, 
         return Err(section.problems.add(
             method.span,
             what,
-            "use GET, or take `contains`, `matches` or `digest` out",
+            "use GET, or remove `contains`, `matches` or `digest`",
         ));
     }
 
@@ -111,23 +111,21 @@ fn method(value: &DeValue<'_>) -> Result<String, Fault> {
 }
 
 fn path(value: &DeValue<'_>) -> Result<String, Fault> {
-    const HELP: &str = "begin it with a slash, for example \"/health?full=1\", and write other characters than those \
-                        of ASCII, and blanks, as %20";
+    const HELP: &str = "start the path with a slash, for example \"/health?full=1\", and percent-encode spaces and \
+                        non-ASCII characters, as in %20";
     let allowed = |byte: u8| byte.is_ascii_graphic() && byte != b'#';
     value::text_if(value, "a path", HELP, |text| text.starts_with('/') && text.bytes().all(allowed))
 }
 
 fn host(value: &DeValue<'_>) -> Result<String, Fault> {
-    const HELP: &str = "write a host's name, with a port or without, for example \"www.example.com\"";
+    const HELP: &str = "write a host name, with or without a port, for example \"www.example.com\"";
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~%[]:".contains(&byte);
     value::text_if(value, "a host", HELP, |text| !text.is_empty() && text.bytes().all(allowed))
 }
 
 fn check_header(name: &HeaderName) -> Result<(), Fault> {
     match OWN_HEADERS.iter().find(|(header, _)| name == header) {
-        Some((name, help)) => {
-            Err(Fault::new(format!("the monitor itself writes the header `{name}`"), *help))
-        }
+        Some((name, help)) => Err(Fault::new(format!("the monitor sets the header `{name}` itself"), *help)),
         None => Ok(()),
     }
 }
@@ -137,7 +135,11 @@ fn statuses(section: &Section<'_>) -> Result<Statuses, Reported> {
         return Ok(Statuses::default());
     };
     match one_or_many(value) {
-        [] => Err(section.problems.add(value.span().into(), "no status would pass", STATUS_HELP)),
+        [] => Err(section.problems.add(
+            value.span().into(),
+            "this list is empty, so no status would pass",
+            STATUS_HELP,
+        )),
         values => read_all(section.problems, values, status).map(Statuses),
     }
 }
@@ -160,7 +162,7 @@ fn status(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fault> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (number(first), number(last)) {
         (Some(first), Some(last)) if first <= last => Ok(first..=last),
-        _ => Err(Fault::new(format!("{} is not a range of statuses", quoted(text)), STATUS_HELP)),
+        _ => Err(Fault::new(format!("{} is not a range of HTTP status codes", quoted(text)), STATUS_HELP)),
     }
 }
 
@@ -174,7 +176,7 @@ fn size(value: &DeValue<'_>) -> Result<usize, Fault> {
     };
     match bytes.filter(|bytes| (1..=LARGEST_MAX_BODY).contains(bytes)) {
         Some(bytes) => Ok(usize::try_from(bytes).unwrap_or(DEFAULT_MAX_BODY)),
-        None => Err(Fault::new("this is not a size that is read", HELP)),
+        None => Err(Fault::new("this is not a valid size for `max_body`", HELP)),
     }
 }
 
@@ -190,7 +192,7 @@ fn parse_size(text: &str) -> Option<u32> {
 }
 
 pub(super) fn grpc(section: &Section<'_>) -> Result<Grpc, Reported> {
-    const HELP: &str = "write a name like \"shop.Orders\", or take `service` out to check the whole server";
+    const HELP: &str = "write a name like \"shop.Orders\", or remove `service` to check the whole server";
     let service = section.optional("service", |value| {
         value::text_if(value, "the name of a gRPC service", HELP, |text| {
             text.len() <= 255 && !text.contains(char::is_control)
@@ -209,7 +211,7 @@ pub(super) fn optional_tls(section: &Section<'_>) -> Result<Option<Tls>, Reporte
     for key in ["ca", "sni", "verify", "verify_name"] {
         if let Some(span) = section.key_span(key) {
             let what = format!("`{key}` has no effect without TLS");
-            return Err(section.problems.add(span, what, "write tls = true, or take it out"));
+            return Err(section.problems.add(span, what, "write tls = true, or remove it"));
         }
     }
     Ok(None)
@@ -225,8 +227,8 @@ pub(super) fn tls(section: &Section<'_>) -> Result<Tls, Reported> {
     let verify_off = verify.filter(|verify| !verify.value);
     let trust = match (ca?, verify_off) {
         (Some(ca), Some(verify)) => {
-            let what = "no certificate is looked at, so `ca` means nothing";
-            let help = "take one of the two out";
+            let what = "`ca` has no effect with verify = false";
+            let help = "remove one of them";
             return Err(section.problems.add_collision(ca.span, verify.span, what, help));
         }
         (Some(ca), None) => Trust::Authorities(ca.value),
@@ -243,19 +245,15 @@ pub(super) fn tls(section: &Section<'_>) -> Result<Tls, Reported> {
 fn with_verify_name(section: &Section<'_>, trust: Trust, verify_name: At<bool>) -> Result<Trust, Reported> {
     match trust {
         Trust::Anybody => {
-            let what = "no certificate is looked at, so `verify_name` means nothing";
-            Err(section.problems.add(verify_name.span, what, "take `verify` or `verify_name` out"))
+            let what = "`verify_name` has no effect with verify = false";
+            Err(section.problems.add(verify_name.span, what, "remove `verify` or `verify_name`"))
         }
         _ if verify_name.value => Ok(trust),
         Trust::Authorities(file) | Trust::AnyNameFrom(file) => Ok(Trust::AnyNameFrom(file)),
         Trust::System => {
             section.not_misspelt("ca")?;
             let what = "without `ca`, the certificate of any public site would pass";
-            Err(section.problems.add(
-                verify_name.span,
-                what,
-                "add `ca` with the certificate of your own authority",
-            ))
+            Err(section.problems.add(verify_name.span, what, "add `ca` with the certificate of your own CA"))
         }
     }
 }
@@ -273,6 +271,6 @@ pub(super) fn warn_of_unpaired_name(section: &Section<'_>, check: &Check) {
 }
 
 fn server_name(value: &DeValue<'_>) -> Result<String, Fault> {
-    const HELP: &str = "write the name that the certificate has, for example \"www.example.com\"";
+    const HELP: &str = "write the name in the server's certificate, for example \"www.example.com\"";
     value::text_if(value, "a host name", HELP, |text| DnsName::try_from(text).is_ok())
 }

@@ -40,7 +40,7 @@ fn parts(
             length += bytes.expose().len();
         }
         if length > MAX_PAYLOAD {
-            let what = "this is too long to send";
+            let what = "this payload is too long to send";
             return Err(section.problems.add(value.span().into(), what, "use at most 65507 bytes"));
         }
         parts.push(part);

@@ -41,7 +41,11 @@ pub(super) fn exchange(
         None => {
             let key = if section.get("send").is_some() { "send" } else { "send_hex" };
             let help = "add contains = \"OK\" or matches = '^OK'";
-            Err(section.problems.add(section.key_or_table_span(key), "no answer is expected", help))
+            Err(section.problems.add(
+                section.key_or_table_span(key),
+                "this monitor does not say which answer it expects",
+                help,
+            ))
         }
     }
 }
@@ -75,7 +79,7 @@ pub(super) fn dns(section: &Section<'_>) -> Result<Dns, Reported> {
     if let Some(At { value: Rdata::Address(address), span }) = expect
         && type_name != address_record(address)
     {
-        let what = format!("no {type_name} record holds {address}");
+        let what = format!("a record of type {type_name} cannot hold {address}");
         let help = "an A record holds an IPv4 address, an AAAA record an IPv6 address";
         return Err(section.problems.add(span, what, help));
     }
@@ -125,8 +129,8 @@ const WEIGHT_SOURCES: [(&str, WeightSource); 2] =
 
 const ENVIRONMENT_HELP: &str = "write environment = { NAME = \"value\" }";
 
-const COMMAND_HELP: &str = "write command = \"mon.d/http.monitor\", or command = [\"mon.d/http.monitor\", \"-p\", \
-                            \"80\"]; a relative path begins where this file is";
+const COMMAND_HELP: &str = "write command = \"mon.d/http.monitor\", or command = [\"mon.d/http.monitor\", \"-p\", \"80\"]; a \
+                            relative path starts in the directory of this file";
 
 pub(super) fn exec(section: &Section<'_>) -> Result<Exec, Reported> {
     let configured_user = named_user(section);
@@ -157,8 +161,8 @@ pub(super) fn exec(section: &Section<'_>) -> Result<Exec, Reported> {
     if let Some(weight) = weight
         && matches!(hosts, Hosts::All(_))
     {
-        let what = "a program that checks all realservers at once cannot tell the weight of each";
-        return Err(section.problems.add(weight.span, what, "take `weight` or `append_host` out"));
+        let what = "a program that checks all realservers at once cannot report a weight for each";
+        return Err(section.problems.add(weight.span, what, "remove `weight` or `append_host`"));
     }
     let environment = environment?;
     let Program { path, arguments, user } = command?;
@@ -179,7 +183,7 @@ fn hosts(value: &DeValue<'_>) -> Result<Hosts, Fault> {
         DeValue::Boolean(false) => Ok(Hosts::None),
         // `ServiceContext::monitor` fills in the addresses once the realservers are known.
         DeValue::String(text) if text == "all" => Ok(Hosts::All(BTreeSet::new())),
-        _ => Err(Fault::new("this is neither true nor false nor \"all\"", "use one of them")),
+        _ => Err(Fault::new("this value is not true, false or \"all\"", "use one of these values")),
     }
 }
 
@@ -191,7 +195,7 @@ fn command(section: &Section<'_>, user: Option<&User>, sandbox: bool) -> Result<
     };
 
     let Some((program, arguments)) = one_or_many(value).split_first() else {
-        return Err(problems.add(value.span().into(), "no program is named", COMMAND_HELP));
+        return Err(problems.add(value.span().into(), "`command` is empty", COMMAND_HELP));
     };
     let program = read(problems, program, |value| {
         section.directory.program(value::text(value, COMMAND_HELP)?, user, sandbox, COMMAND_HELP)
@@ -205,8 +209,8 @@ fn command(section: &Section<'_>, user: Option<&User>, sandbox: bool) -> Result<
 
 fn variable(name: &str, value: &str) -> Result<String, Fault> {
     if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
-        let help = "a variable has a name without `=`, and no NUL character";
-        return Err(Fault::new(format!("{} cannot be set", quoted(name)), help));
+        let help = "use a name without `=`, and no NUL character";
+        return Err(Fault::new(format!("{} is not a valid environment variable", quoted(name)), help));
     }
     Ok(value.to_owned())
 }

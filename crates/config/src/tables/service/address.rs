@@ -64,7 +64,7 @@ impl AddressReader {
             return Err(section.problems.add(
                 section.key_or_table_span("protocol"),
                 what,
-                "write port = \"1-65535\" for all",
+                "write port = \"1-65535\" for all ports",
             ));
         }
         self.claim_ports(section, span, &addresses, &ports)
@@ -114,7 +114,7 @@ impl AddressReader {
 
 fn report_collision(section: &Section<'_>, span: Span, collision: Collision) -> Reported {
     let what = format!("there is already a service for {}", collision.id);
-    let help = "use another address, port, protocol or mark, or make the two services one";
+    let help = "use another address, port, protocol or mark, or merge the two services";
     section.problems.add_collision(span, collision.earlier, what, help)
 }
 
@@ -130,7 +130,7 @@ fn target(section: &Section<'_>, vips: &VipIndex<'_>) -> Result<At<Target>, Repo
         }
         [_] => {}
         [first, .., last] => {
-            let what = "`vip`, `address` and `fwmark` exclude each other";
+            let what = "a service can have only one of `vip`, `address` and `fwmark`";
             return Err(section.problems.add_collision(last, first, what, "keep one of them"));
         }
     }
@@ -144,7 +144,11 @@ fn target(section: &Section<'_>, vips: &VipIndex<'_>) -> Result<At<Target>, Repo
     }
     if let Some(family) = family? {
         let what = "only a service with `fwmark` needs a family";
-        return Err(section.problems.add(family.span, what, "take it out: the address has one"));
+        return Err(section.problems.add(
+            family.span,
+            what,
+            "remove it, because the address determines the family",
+        ));
     }
 
     let address = |value: &DeValue<'_>| match value.as_str() {
@@ -183,5 +187,5 @@ fn mark(value: &DeValue<'_>) -> Result<NonZeroU32, Fault> {
         other => return Err(Fault::new(wrong_type("an integer", other), HELP)),
     };
     let mark = number.ok().and_then(NonZeroU32::new);
-    mark.ok_or_else(|| Fault::new("this is not a firewall mark", HELP))
+    mark.ok_or_else(|| Fault::new("this is not a valid firewall mark", HELP))
 }

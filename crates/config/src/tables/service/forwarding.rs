@@ -77,7 +77,7 @@ fn tunnel(section: &Section<'_>) -> Result<Encapsulation, Reported> {
         && kind != TunnelType::Gue
     {
         let what = "only a gue tunnel has a port";
-        return Err(section.problems.add(port.span, what, "take it out, or use type = \"gue\""));
+        return Err(section.problems.add(port.span, what, "remove it, or use type = \"gue\""));
     }
     match kind {
         TunnelType::Ipip => {
@@ -87,9 +87,8 @@ fn tunnel(section: &Section<'_>) -> Result<Encapsulation, Reported> {
         TunnelType::Gue => {
             let checksum = section.optional("checksum", value::word(&GUE_CHECKSUMS));
             let Some(port) = port.and_then(|port| NonZeroU16::new(port.value)) else {
-                return Err(
-                    section.missing("port", "a gue tunnel needs the realserver's UDP port: port = 6080")
-                );
+                return Err(section
+                    .missing("port", "add the realserver's UDP port for the gue tunnel, as in port = 6080"));
             };
             Ok(Encapsulation::Gue { port, checksum: checksum?.unwrap_or(GueChecksum::None) })
         }

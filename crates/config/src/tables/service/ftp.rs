@@ -19,19 +19,20 @@ pub(super) fn read(section: &Section<'_>, service: &VirtualService) -> Result<bo
     let Some(ftp) = section.optional_at("ftp", value::boolean)? else {
         if has_one_port && ports.first() == CONTROL_PORT && !is_direct {
             let what = "active and passive transfers of FTP use further connections, which this service does not translate";
-            let help = "add ftp = true; or ftp = false if this is not FTP, or if the module ip_vs_ftp translates them";
+            let help = "add ftp = true, or write ftp = false if this is not FTP or if the module ip_vs_ftp \
+                        translates them";
             section.problems.warn(section.key_or_table_span("port"), what, help);
         }
         return Ok(false);
     };
 
     if ftp.value && is_direct {
-        let help =
-            "take it out, and list the passive ports: port = [21, \"30000-30999\"] with persistent = \"10m\"";
-        return Err(section.problems.add(ftp.span, "`ftp` works only by NAT", help));
+        let help = "remove it, and list the passive ports, as in port = [21, \"30000-30999\"] with persistent = \
+                    \"10m\"";
+        return Err(section.problems.add(ftp.span, "`ftp` works only with NAT", help));
     }
     if ftp.value && !has_one_port {
-        let help = "write port = 21: lvsd finds the ports of transfers by itself";
+        let help = "write port = 21; lvsd finds the ports of transfers by itself";
         return Err(section.problems.add(ftp.span, "`ftp` needs a service with one TCP port", help));
     }
     Ok(ftp.value)

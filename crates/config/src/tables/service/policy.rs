@@ -74,8 +74,9 @@ fn on_failure(
         return Ok(if quiesces { OnFailure::Quiesce } else { OnFailure::default() });
     };
     if at.value == OnFailure::Quiesce && protocol? == Protocol::Udp {
-        let what = "a UDP flow never ends by itself: one that is quiesced would go on to a dead realserver";
-        return Err(section.problems.add(at.span, what, "use \"remove\", or take it out"));
+        let what = "a UDP flow never ends by itself, so with \"quiesce\" it would keep going to a dead \
+                    realserver";
+        return Err(section.problems.add(at.span, what, "write on_failure = \"remove\", or omit the key"));
     }
     Ok(at.value)
 }
@@ -94,7 +95,8 @@ fn expiry(section: &Section<'_>, protocol: Result<Protocol, Reported>) -> Result
 }
 
 fn min_serving(value: &DeValue<'_>) -> Result<MinServing, Fault> {
-    const HELP: &str = "write min_serving = 2 for so many realservers, or min_serving = \"50%\"";
+    const HELP: &str = "write a number of realservers, such as min_serving = 2, or a share, such as min_serving = \
+                        \"50%\"";
     let text = match value {
         DeValue::Integer(_) => return Ok(MinServing::Count(value::integer(0..=u32::MAX)(value)?)),
         DeValue::String(text) => text,
@@ -117,8 +119,8 @@ fn slow_start(
     let scheduler = scheduler?.as_str();
     if HASH_SCHEDULERS.contains(&scheduler) {
         let what =
-            format!("{scheduler} hashes by weight: each step of a slow start would move other clients");
-        return Err(section.problems.add(at.span, what, "take it out, or use another scheduler"));
+            format!("{scheduler} hashes by weight, so each step of a slow start would move other clients");
+        return Err(section.problems.add(at.span, what, "remove it, or use another scheduler"));
     }
     Ok(Some(at.value))
 }
@@ -181,7 +183,7 @@ impl<'a> Dependencies<'a> {
             return Ok(Dependency::Ping(value::parse_address(address)?));
         }
         if text == service_name {
-            return Err(Fault::new("a service cannot depend on itself", "take it out"));
+            return Err(Fault::new("a service cannot depend on itself", "remove it"));
         }
         if let Some(name) = Name::new(text)
             && self.names.contains(text)
@@ -219,7 +221,7 @@ impl<'a> Dependencies<'a> {
                 if is_on_path {
                     let cycle = path.iter().skip(depth).map(|visit| visit.service).chain([name]);
                     let what = format!("these services depend on each other: {}", cycle_text(cycle));
-                    outcome = Err(problems.add(dependency.span, what, "take this one out, or another one"));
+                    outcome = Err(problems.add(dependency.span, what, "remove one of these dependencies"));
                 }
             }
         }

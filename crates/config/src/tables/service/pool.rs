@@ -127,7 +127,7 @@ pub(crate) fn realservers(
     if values.is_empty() {
         let span = section.get("realservers").map_or(section.span, |value| value.span().into());
         let help = "add at least one; weight = 0 keeps new connections away from it";
-        return Err(problems.add(span, "there is no realserver here, so clients would be refused", help));
+        return Err(problems.add(span, "this list has no realservers, so clients would be refused", help));
     }
 
     let mut complete = Ok(());
@@ -147,7 +147,7 @@ pub(crate) fn realservers(
         let name = realserver.name.as_str();
         if let Err(earlier) = names.claim(name, realserver.span) {
             let what = realserver.located(format!("there is already a realserver called {}", quoted(name)));
-            let help = "take one out, or give it another name";
+            let help = "remove one, or give it another name";
             complete = Err(problems.add_collision(realserver.span, earlier, what, help));
         }
     }
@@ -166,7 +166,7 @@ pub(crate) fn fallback(
     let problems = section.problems;
     let spec = match value.get_ref() {
         DeValue::String(text) if value::host(text).is_some() => {
-            let help = "write its address: a fallback must not depend on DNS";
+            let help = "write its address, because a fallback must not depend on DNS";
             return Err(problems.add(value.span().into(), "a fallback needs an address", help));
         }
         DeValue::String(_) => RealserverSpec::from_text(value, problems)?,
@@ -320,7 +320,7 @@ impl RealserverSpec {
     fn check_address(self, vips: &VipIndex<'_>, problems: &Problems) -> Result<Self, Reported> {
         if let Some(vip) = vips.span_of(self.address) {
             // Packets forwarded to a VIP would loop back to the director.
-            let what = self.located(format!("{} is the address of a vip", self.address));
+            let what = self.located(format!("{} is the address of a VIP", self.address));
             return Err(problems.add_collision(self.span, vip, what, "use the realserver's own address"));
         }
         match value::unicast(self.address) {
@@ -360,8 +360,8 @@ fn specs_from_table(
             vec![RealserverSpec::new(section.span, name, address, port)]
         }
         (Address::Source(_), Some(name)) => {
-            let what = "this can be several realservers, so their names are their addresses";
-            return Err(section.problems.add(name.span, what, "take `name` out, or use an address"));
+            let what = "this entry can give several realservers, so it cannot have a `name`";
+            return Err(section.problems.add(name.span, what, "remove `name`, or use an address"));
         }
         (Address::Source(source), None) => {
             reader.sources.specs(source, port.map(|at| at.value), section.span)

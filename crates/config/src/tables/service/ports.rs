@@ -230,10 +230,10 @@ pub(crate) fn protocols(section: &Section<'_>) -> Result<Vec<Protocol>, Reported
 
     let refuse = |what, help| Err(section.problems.add(value.span().into(), what, help));
     if section.key_span("fwmark").is_some() {
-        return refuse("a service with `fwmark` takes every protocol", "take `protocol` out");
+        return refuse("a service with `fwmark` matches every protocol", "remove `protocol`");
     }
     if protocols.is_empty() {
-        return refuse("this list has no protocol", "write protocol = [\"tcp\", \"udp\"], or take it out");
+        return refuse("this list has no protocol", "write protocol = [\"tcp\", \"udp\"], or remove it");
     }
     Ok(protocols)
 }
@@ -243,7 +243,7 @@ pub(crate) fn ranges(section: &Section<'_>, has_address: bool) -> Result<Vec<Ran
     let by_mark = section.key_span("fwmark").is_some();
     let may_take_all = by_mark || !has_address || section.get("persistent").is_some();
     let Some(value) = section.get("port") else {
-        let help = "add port = 80; only a persistent service can take every port";
+        let help = "add port = 80; only a persistent service can match every port";
         return if may_take_all { Ok(vec![0..=0]) } else { Err(section.missing("port", help)) };
     };
     let ranges = read_all(section.problems, one_or_many(value), range)?;
@@ -252,27 +252,27 @@ pub(crate) fn ranges(section: &Section<'_>, has_address: bool) -> Result<Vec<Ran
     let refuse = |what: &str, help| Err(section.problems.add(value.span().into(), what, help));
     if !has_address {
         return refuse(
-            "a service without address has no port",
+            "a service without an address cannot have a port",
             "write it in `monitor`, or in each realserver",
         );
     }
     if by_mark && !takes_all {
-        return refuse("a service with `fwmark` takes every port", "take `port` out");
+        return refuse("a service with `fwmark` matches every port", "remove `port`");
     }
     if ranges.is_empty() {
         return refuse("this list has no port", "write port = [80, 443]");
     }
     if takes_all && ranges.len() > 1 {
-        return refuse("0 stands for every port", "take it out of the list");
+        return refuse("port 0 means every port, so it cannot be part of a list", "remove it from the list");
     }
     if takes_all && !may_take_all {
         return refuse(
-            "only a persistent service can take every port",
+            "only a persistent service can match every port",
             "name the port, or add persistent = \"300s\"",
         );
     }
     if let Some(port) = repeated_port(ranges.clone()) {
-        return refuse(&format!("this list has port {port} twice"), "take one out");
+        return refuse(&format!("this list has port {port} twice"), "remove one");
     }
     Ok(ranges)
 }

@@ -55,14 +55,14 @@ impl Fallback {
     pub(crate) fn warning(&self, id: ServiceId) -> Option<String> {
         let endpoint = self.endpoint;
         if !self.serves(id) {
-            return Some(format!("the fallback {endpoint} is not for {id}"));
+            return Some(format!("the fallback {endpoint} cannot serve {id}"));
         }
         let is_misplaced =
             self.destination.forward == Forward::Local && endpoint.port() != port_of(id).unwrap_or(0);
         is_misplaced.then(|| {
             format!(
-                "the kernel gives this machine packets unchanged: the fallback has to listen at {id} and not at \
-                 {endpoint}"
+                "the kernel delivers packets to this machine unchanged, so the fallback must listen at \
+                 {id}, not at {endpoint}"
             )
         })
     }
@@ -122,7 +122,7 @@ impl ServiceContext<'_> {
     }
 
     fn missing_method(&self) -> Reported {
-        let what = format!("{} does not say how packets reach its realservers", self.label);
+        let what = format!("{} has no forwarding method", self.label);
         self.problems().add(self.section.span, what, "add forward = \"nat\", \"dr\" or \"tun\"")
     }
 
@@ -147,7 +147,7 @@ impl ServiceContext<'_> {
             && method != Method::Tun
         {
             let what = format!("{} forwards to this realserver by {method}, not by tunnel", self.label);
-            let help = "take `tunnel` out, or add forward = \"tun\"";
+            let help = "remove `tunnel`, or add forward = \"tun\"";
             return Err(self.problems().add(tunnel.span, what, help));
         }
         let tunnel = spec.forwarding.tunnel.or(self.forwarding.tunnel);
@@ -158,7 +158,7 @@ impl ServiceContext<'_> {
             .map_err(|invalid| self.problems().add(spec.span, invalid.to_string(), "use the IPv4 address"))?;
         endpoints.claim(endpoint, spec.span).map_err(|earlier| {
             let what = spec.located(format!("{} has the realserver {endpoint} twice", self.label));
-            self.problems().add_collision(spec.span, earlier, what, "take one out")
+            self.problems().add_collision(spec.span, earlier, what, "remove one")
         })?;
 
         let monitors = spec.monitors.as_ref().map(|monitors| self.monitors(monitors, &iter::once(endpoint)));
@@ -189,7 +189,7 @@ impl ServiceContext<'_> {
             Family::V6 => ("ipv6", "IPv4"),
         };
         let what = format!(
-            "{} is {service_family} only, and {method} keeps the family: {}",
+            "{} is {service_family} only, and {method} cannot reach another address family ({})",
             self.label, spec.address
         );
         let help = if self.ids.iter().any(|id| matches!(id, ServiceId::Mark { .. })) {
@@ -214,34 +214,34 @@ impl ServiceContext<'_> {
             Err(self.problems().add(span, what, help))
         };
         if self.keeps_ports {
-            let what = format!("{service} joins several ports or protocols, and packets keep their port");
-            return refuse(what, "take the port out; to translate ports, write a [[service]] for each");
+            let what = format!("{service} has several ports or protocols, so IPVS cannot translate the port");
+            return refuse(what, "remove the port; to translate ports, write a [[service]] for each");
         }
         if port == default_port {
             return Ok(port);
         }
         if service_port == Some(0) {
             return refuse(
-                format!("{service} takes every port, and packets keep theirs"),
-                "take the port out",
+                format!("{service} matches every port, so IPVS cannot translate the port"),
+                "remove the port",
             );
         }
 
         match method {
             Method::Nat if port == 0 => {
-                let what = "port 0 is no port of a realserver".to_owned();
-                refuse(what, "name the port, or leave it out: it is the service's then")
+                let what = "a realserver cannot have port 0".to_owned();
+                refuse(what, "name the port, or omit it to use the service's port")
             }
             Method::Nat | Method::Local => Ok(port),
             Method::Dr | Method::Tun => {
                 let mismatch = match service_port {
                     Some(service_port) => {
-                        format!("{service} has port {service_port}, this realserver {port}")
+                        format!("{service} has port {service_port} and this realserver has {port}")
                     }
-                    None => format!("{service} takes those of the mark"),
+                    None => format!("{service} matches all ports of its firewall mark"),
                 };
-                let what = format!("{method} does not translate ports: {mismatch}");
-                refuse(what, "take the port out, or use forward = \"nat\"")
+                let what = format!("{method} does not translate ports, but {mismatch}");
+                refuse(what, "remove the port, or use forward = \"nat\"")
             }
         }
     }
@@ -257,8 +257,8 @@ impl ServiceContext<'_> {
         let method = method.ok_or_else(|| self.missing_method())?;
         let Realserver { endpoint, destination, .. } = self.realserver(spec, method, &mut Unique::new())?;
         if realservers.iter().any(|realserver| realserver.endpoint == endpoint) {
-            let what = format!("{endpoint} is a realserver of {}", self.label);
-            return Err(self.problems().add(spec.span, what, "use another one, or take it out"));
+            let what = format!("{endpoint} is already a realserver of {}", self.label);
+            return Err(self.problems().add(spec.span, what, "use another one, or remove it"));
         }
         Ok(Fallback { endpoint, destination })
     }
@@ -301,7 +301,7 @@ impl ServiceContext<'_> {
             let other = realservers.clone().find(|other| other.address().is_ipv4() != address.is_ipv4());
             if let Some(other) = other {
                 let other = other.address();
-                let what = format!("{address} is not of the family of {label}'s realserver {other}");
+                let what = format!("{address} has another address family than {label}'s realserver {other}");
                 let help = "give realservers of each family a monitor of their own";
                 return Err(self.problems().add(span, what, help));
             }
@@ -350,7 +350,7 @@ impl ServiceContext<'_> {
         let refuse = |what: String, help| Err(self.problems().add(spec.span, what, help));
 
         let Some(&id) = self.ids.first() else {
-            return refuse(format!("{label} has no address that a check could use"), "take `via` out");
+            return refuse(format!("{label} has no address that a check could use"), "remove `via`");
         };
         let is_mark = id.endpoint().is_none();
         if is_mark && (address.is_none() || port.is_none()) {
@@ -359,16 +359,19 @@ impl ServiceContext<'_> {
         }
         for &monitor_address in address.iter().chain(&origin.address) {
             if !self.ids.iter().any(|id| id.family() == Family::from(monitor_address)) {
-                let what = format!("{monitor_address} is not of the family of {label}");
+                let what = format!("{monitor_address} has another address family than {label}");
                 return refuse(what, "use an address of the other family");
             }
         }
         if !is_mark && address.is_some() {
-            let what = format!("a check through the vip uses each address of {label}");
-            return refuse(what, "take `address` out, or `via`");
+            let what = format!("a check through the VIP uses each address of {label}");
+            return refuse(what, "remove `address`, or `via`");
         }
         if port_of(id) == Some(0) && port.is_none() {
-            return refuse(format!("{label} takes every port"), "add the `port` that the check connects to");
+            return refuse(
+                format!("{label} matches every port, so the check does not know which one to use"),
+                "add the `port` that the check connects to",
+            );
         }
         Ok(())
     }
@@ -387,8 +390,9 @@ impl ServiceContext<'_> {
         match destinations(realservers, fallback).find(|(_, destination)| is_direct(destination)) {
             None => Ok(true),
             Some((endpoint, _)) => {
-                let what = format!("`source_nat` works only by NAT, and {endpoint} is reached otherwise");
-                let help = "use forward = \"nat\", or take `source_nat` out";
+                let what =
+                    format!("`source_nat` works only with NAT, but {endpoint} has another forwarding method");
+                let help = "use forward = \"nat\", or remove `source_nat`";
                 Err(self.problems().add(at.span, what, help))
             }
         }
@@ -402,12 +406,12 @@ impl ServiceContext<'_> {
     ) -> Result<(), Reported> {
         let Some(endpoint) = by_nat(realservers, fallback) else { return Ok(()) };
         let what = format!(
-            "{} is on a routed vip, and {endpoint} is reached by NAT: its answers would pass one director, but the \
-             client's packets any of them",
+            "{} is on a routed VIP, so {endpoint} cannot use NAT; its answers would pass one director, \
+             while the client's packets can pass any",
             self.label
         );
         let span = self.section.key_or_table_span("forward");
-        Err(self.problems().add(span, what, "use forward = \"dr\" or \"tun\", or a vip that is not routed"))
+        Err(self.problems().add(span, what, "use forward = \"dr\" or \"tun\", or a VIP that is not routed"))
     }
 }
 

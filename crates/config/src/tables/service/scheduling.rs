@@ -47,7 +47,7 @@ pub(crate) fn scheduling(
 fn scheduler(section: &Section<'_>, default: &str) -> Result<Scheduler, Reported> {
     let name = section.optional_at("scheduler", |value| {
         let schedulers = Scheduler::KNOWN;
-        let help = || format!("it is one of {}", listed(&schedulers));
+        let help = || format!("use one of {}", listed(&schedulers));
         match value {
             DeValue::String(name) if schedulers.contains(&name.as_ref()) => Ok(name.as_ref()),
             DeValue::String(name) => {
@@ -100,13 +100,13 @@ fn add_flag(
         let scheduler = scheduler.as_ref()?.as_str();
         if scheduler != owner {
             let what = format!("this flag belongs to the scheduler {owner}, not to {scheduler}");
-            return Err(problems.add(span, what, format!("take it out, or use scheduler = \"{owner}\"")));
+            return Err(problems.add(span, what, format!("remove it, or use scheduler = \"{owner}\"")));
         }
     }
 
     let flags = flags?;
     if flags.contains(flag) {
-        return Err(problems.add(span, "this flag is set already", "take it out"));
+        return Err(problems.add(span, "this flag is already set", "remove it"));
     }
     Ok(flags | flag)
 }
@@ -120,8 +120,8 @@ fn persistence(
         section.not_misspelt("persistent")?;
         let spans = ["netmask", "engine"].into_iter().filter_map(|key| section.key_span(key));
         check_all(spans.map(|span| {
-            let help = "add persistent = \"300s\", or take it out";
-            Err(section.problems.add(span, "this means nothing without `persistent`", help))
+            let help = "add persistent = \"300s\", or remove it";
+            Err(section.problems.add(span, "this key has no effect without `persistent`", help))
         }))?;
         return Ok((None, Netmask::Host));
     };
@@ -150,8 +150,8 @@ fn table_with_key<'s, 'a>(
     let Some(persistent) = persistent else { return service };
     let Some(inner_span) = persistent.key_span(key) else { return service };
     if let Some(outer_span) = service.key_span(key) {
-        let what = format!("`{key}` stands here and in `persistent`");
-        service.problems.add_collision(outer_span, inner_span, what, "take one of the two out");
+        let what = format!("`{key}` appears both here and in `persistent`");
+        service.problems.add_collision(outer_span, inner_span, what, "remove one of them");
     }
     persistent
 }
@@ -168,13 +168,13 @@ fn netmask(section: &Section<'_>, ids: &Result<Vec<ServiceId>, Reported>) -> Res
     if all_are(Family::V6) {
         return Ok(read(section.problems, value, v6_mask)?.value);
     }
-    let what = "the service has IPv4 and IPv6 addresses, and a netmask is of one family";
-    let help = "make it two services, each with an `address` of one family";
+    let what = "a netmask is for one address family, but the service has IPv4 and IPv6 addresses";
+    let help = "write two services, each with an `address` of one family";
     Err(section.problems.add(value.span().into(), what, help))
 }
 
 fn v4_mask(value: &DeValue<'_>) -> Result<Netmask, Fault> {
-    const HELP: &str = "write a mask like \"255.255.255.0\" or the length of a prefix, 1 to 32, like 24";
+    const HELP: &str = "write a mask such as \"255.255.255.0\", or a prefix length from 1 to 32";
     let mask = match value {
         DeValue::String(text) => text.parse().ok().filter(|mask: &Ipv4Addr| {
             let bits = mask.to_bits();
@@ -186,7 +186,7 @@ fn v4_mask(value: &DeValue<'_>) -> Result<Netmask, Fault> {
         }
         other => return Err(Fault::new(wrong_type("a string or an integer", other), HELP)),
     };
-    mask.map(Netmask::v4).ok_or_else(|| Fault::new("this is not a netmask", HELP))
+    mask.map(Netmask::v4).ok_or_else(|| Fault::new("this is not a valid netmask", HELP))
 }
 
 fn v6_mask(value: &DeValue<'_>) -> Result<Netmask, Fault> {
@@ -203,13 +203,13 @@ fn engine(
         return Ok(None);
     };
     if protocol? != Protocol::Udp {
-        let what = "the engine `sip` reads the call's identifier from UDP";
-        let help = "add protocol = \"udp\" to the service, or take it out";
+        let what = "the engine `sip` works only with UDP";
+        let help = "add protocol = \"udp\" to the service, or remove it";
         return Err(section.problems.add(span, what, help));
     }
     EngineName::new(name)
         .map(Some)
-        .map_err(|invalid| section.problems.add(span, invalid.to_string(), "take it out"))
+        .map_err(|invalid| section.problems.add(span, invalid.to_string(), "remove it"))
 }
 
 fn one_packet(section: &Section<'_>, protocol: Result<Protocol, Reported>) -> Result<bool, Reported> {
@@ -226,8 +226,8 @@ fn one_packet(section: &Section<'_>, protocol: Result<Protocol, Reported>) -> Re
     };
     let by_mark = section.key_span("fwmark").is_some();
     if at.value && !by_mark && protocol? != Protocol::Udp {
-        let what = "only datagrams can be scheduled one by one";
-        return Err(section.problems.add(at.span, what, "add protocol = \"udp\", or take it out"));
+        let what = "`one_packet` works only with UDP";
+        return Err(section.problems.add(at.span, what, "add protocol = \"udp\", or remove it"));
     }
     Ok(at.value)
 }

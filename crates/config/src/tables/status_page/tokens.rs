@@ -78,7 +78,7 @@ fn read_as(user: u32, path: &Path) -> Result<Vec<Token>, Diagnostic> {
     }
     if metadata.mode() & 0o077 != 0 {
         let help = format!("run `chmod 600 {}`", shell_word(&path.to_string_lossy()));
-        return Err(fault(None, "the file is open to others than its owner", &help));
+        return Err(fault(None, "users other than its owner can access the file", &help));
     }
     // Within the systemd unit, even root cannot read a private file of another user. Elsewhere, that user could add tokens.
     if user == 0 && metadata.uid() != 0 {
@@ -124,7 +124,7 @@ fn token(line: usize, words: &[&str]) -> Result<Token, Fault> {
         ("maintain", _) => TokenRole::Maintain(services.iter().map(ToString::to_string).collect()),
         ("read" | "operate", _) => {
             return Err(Fault::new(
-                "words follow the secret",
+                "the line has further words after the secret",
                 "remove them, or use the role `maintain` for these services",
             ));
         }

@@ -100,8 +100,8 @@ pub(super) fn programs(section: &Section<'_>, cluster: &ClusterContext) -> Resul
     let OnAcquire { programs: on_acquire, retry } = on_acquire?;
     let verify = verify?;
     if verify.is_some() && !retry {
-        let what = "`verify` tests an assignment that `on_acquire` can request again";
-        let help = "add retry = true to `on_acquire`, or take `verify` out";
+        let what = "`verify` needs an `on_acquire` that lvsd may run again";
+        let help = "add retry = true to `on_acquire`, or remove `verify`";
         return Err(section.problems.add(section.key_or_table_span("verify"), what, help));
     }
     Ok(Programs {
@@ -128,8 +128,8 @@ fn on_acquire(section: &Section<'_>, cluster: &ClusterContext) -> Result<OnAcqui
         }
         if tables.len() > 1 {
             let what = "`retry` would also repeat the other programs of `on_acquire`";
-            let help =
-                "write only the program with `retry`, and let it call the others when it has the assignment";
+            let help = "keep only the program with `retry`, and let it call the others once the address is \
+                        assigned";
             return Err(table.problems.add(table.key_or_table_span("retry"), what, help));
         }
         retry = true;
@@ -185,8 +185,8 @@ fn check_cluster(
     if cluster.has_cluster()? {
         return Ok(());
     }
-    let what = format!("without a [cluster], the vip never moves, and `{key}` has no use");
-    Err(section.problems.add(span, what, "take it out, and start the program as a unit of systemd"))
+    let what = format!("`{key}` has no effect without a [cluster], because the VIP never moves");
+    Err(section.problems.add(span, what, "remove it, and start the program as a systemd unit"))
 }
 
 fn with_timeout(table: &Section<'_>, default: Duration, max: &'static str) -> Result<VipProgram, Reported> {

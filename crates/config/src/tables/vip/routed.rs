@@ -38,8 +38,11 @@ pub(crate) fn routed_vip(
     let mut outcome = Ok(());
     for key in section.schema.keys.iter().filter(|key| !KEYS.contains(key)) {
         if let Some(span) = section.key_span(key) {
-            let what = format!("`{key}` is for a vip with one owner, and all directors serve a routed one");
-            outcome = Err(section.problems.add(span, what, "take it out, or take `routed` out"));
+            let what = format!(
+                "`{key}` applies only to a VIP with one owner, but with routed = true all directors \
+                 serve it and announce it to routers"
+            );
+            outcome = Err(section.problems.add(span, what, "remove it, or remove `routed`"));
         }
     }
     let redundancy_timeout = section.optional("redundancy_timeout", value::duration_or_never);
@@ -63,7 +66,7 @@ pub(crate) fn host_address(value: &DeValue<'_>) -> Result<IpAddr, Fault> {
         Some((address, "32")) if !address.contains(':') => address,
         Some((address, "128")) if address.contains(':') => address,
         Some((address, _)) => {
-            let what = format!("{} is a network, and routes lead to single addresses", quoted(text));
+            let what = format!("{} is a network, but a routed VIP needs single addresses", quoted(text));
             let length = if address.contains(':') { 128 } else { 32 };
             return Err(Fault::new(what, format!("write \"{address}/{length}\"")));
         }

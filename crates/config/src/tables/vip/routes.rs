@@ -129,8 +129,8 @@ pub(super) fn routes(
             section.problems.warn(*span, &what, help);
         }
         if let Err(earlier) = places.claim((route.to, route.table, route.metric), *span) {
-            let what = format!("the vip already has a route to {} with this table and metric", route.to);
-            let help = "take one of the two out, or give one a higher `metric`";
+            let what = format!("the VIP already has a route to {} with this table and metric", route.to);
+            let help = "remove one of them, or give one a higher `metric`";
             return Err(section.problems.add_collision(*span, earlier, what, help));
         }
     }
@@ -147,7 +147,7 @@ fn mistake(route: &VipRoute, networks: &HashSet<IpNet>) -> Option<(String, Strin
     // The kernel's IPv4 route to the network of an address has the metric 0, which no route of IPv6 has.
     if route.is_in_main_table() && route.metric == 0 && networks.contains(&to) {
         let mut halves = to.subnets(to.prefix_len() + 1).ok()?;
-        let what = format!("the kernel usually has its own route to {to}, which lvsd does not displace");
+        let what = format!("the kernel usually has its own route to {to}, which lvsd does not replace");
         return Some((what, format!("write two routes, to {} and {}", halves.next()?, halves.next()?)));
     }
     None
@@ -170,7 +170,7 @@ fn route(section: &Section<'_>, vip_interface: &Result<Interface, Reported>) -> 
         (Some(network), _) => network,
         (None, Some(via)) => all_addresses(via.value.is_ipv4()),
         (None, None) => {
-            let what = "without `via`, the family of this default route is not known";
+            let what = "without `via`, lvsd cannot tell whether this default route is for IPv4 or IPv6";
             return Err(section.problems.add(to.span, what, "add `via`, or write \"0.0.0.0/0\" or \"::/0\""));
         }
     };
@@ -183,11 +183,7 @@ fn route(section: &Section<'_>, vip_interface: &Result<Interface, Reported>) -> 
     let onlink = onlink?.unwrap_or_default();
     if onlink && via.is_none() {
         let span = section.key_or_table_span("onlink");
-        return Err(section.problems.add(
-            span,
-            "`onlink` describes a gateway",
-            "add `via`, or take `onlink` out",
-        ));
+        return Err(section.problems.add(span, "`onlink` needs a gateway", "add `via`, or remove `onlink`"));
     }
 
     let metric = match metric?.unwrap_or_default() {
@@ -264,7 +260,10 @@ fn table(value: &DeValue<'_>) -> Result<u32, Fault> {
             "quotes make this number a name",
             format!("write table = {number}, without quotes"),
         )),
-        Some(_) => Err(Fault::new("the names of tables can differ between directors", HELP)),
+        Some(_) => Err(Fault::new(
+            "a table needs a number, because the names of tables can differ between directors",
+            HELP,
+        )),
         None => match value::integer(1..=u32::MAX)(value)? {
             LOCAL_TABLE => Err(Fault::new("the table `local` belongs to the kernel", HELP)),
             table => Ok(table),

@@ -100,7 +100,7 @@ impl Clients {
 impl fmt::Display for Clients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_on_standby {
-            f.write_str(" on this standby")?;
+            f.write_str(" on this backup")?;
         }
         if self.is_direct {
             f.write_str(" by direct routing")?;

@@ -112,7 +112,7 @@ fn rules_are_described() {
         words[6..11],
         [
             "clients of tcp 192.168.71.205:80, source 192.168.71.205",
-            "clients of tcp [fd00:71::205]:80 on this standby, masqueraded",
+            "clients of tcp [fd00:71::205]:80 on this backup, masqueraded",
             "clients of tcp [fd00:71::205]:80, source fd00:71::205",
             "clients of fwmark 7, source unchanged",
             "udp to port 161 of 192.168.4.0/24 by eth0, source 192.168.71.205",

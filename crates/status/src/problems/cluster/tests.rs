@@ -51,18 +51,22 @@ fn a_witness_without_a_quorum_has_no_vips_to_release() {
     cluster.quorate = false;
     cluster.votes = 1;
     let problems = cluster_problems(&cluster, &[], true);
-    assert_eq!(problems[0].what, "no quorum: 1 of 3 nodes heard, 2 needed");
+    assert_eq!(problems[0].what, "this node has no quorum (1 of 3 nodes heard, 2 needed)");
 }
 
+type Change = fn(&mut Cluster, &mut Vec<Vip>);
+
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table")]
 fn each_problem_is_reported_once() {
-    type Change = fn(&mut Cluster, &mut Vec<Vip>);
     let table: [(&str, Change, &[&str]); 16] = [
         ("a node in standby", |_, _| {}, &[]),
         (
             "a different document",
             |cluster, _| cluster.nodes[1].cib_match = Some(false),
-            &["degraded node litsha22: its document is 0.3.0, which differs from this director's"],
+            &["degraded node litsha22: it has version 0.3.0 of the cluster document, which differs \
+               from this director's; that document holds what operators have set, such as standby and \
+               pinned VIPs"],
         ),
         ("a node that has left", |cluster, _| cluster.nodes[1].state = NodeState::Left, &[]),
         (
@@ -82,7 +86,8 @@ fn each_problem_is_reported_once() {
                 cluster.policy = Policy::Stop;
                 vips[0].owner = None;
             },
-            &["critical cluster: no quorum: 1 of 3 nodes heard, 2 needed; this director releases its vips"],
+            &["critical cluster: this node has no quorum (1 of 3 nodes heard, 2 needed), so it \
+               releases its VIPs"],
         ),
         (
             "a dead node",
@@ -91,34 +96,35 @@ fn each_problem_is_reported_once() {
                 cluster.nodes[1].links[0].state = LinkState::Down;
                 cluster.nodes[1].links[1].state = LinkState::Down;
             },
-            &["degraded node litsha22: dead: silent on all links"],
+            &["degraded node litsha22: the node is dead: it is silent on all links"],
         ),
         (
             "a link that is down",
             |cluster, _| cluster.nodes[1].links[1].state = LinkState::Down,
-            &["degraded link 2 to litsha22: down: litsha22 is not heard on 192.168.69.202"],
+            &["degraded link 2 to litsha22: the link is down: litsha22 is not heard on 192.168.69.202"],
         ),
         (
             "a different file",
             |cluster, _| cluster.nodes[1].config_match = Some(false),
-            &["degraded node litsha22: its file differs from this director's"],
+            &["degraded node litsha22: its configuration file differs from this director's"],
         ),
         (
             "other realservers",
             |cluster, _| cluster.nodes[1].realservers_match = Some(false),
-            &[
-                "degraded node litsha22: has found other realservers by host name or in a file than this director",
-            ],
+            &["degraded node litsha22: it has found other realservers in DNS or in a file than this \
+               director"],
         ),
         (
             "a different deadtime",
             |cluster, _| cluster.nodes[1].deadtime_match = Some(false),
-            &["degraded node litsha22: its deadtime differs from this director's; use the same file on both"],
+            &["degraded node litsha22: its deadtime differs from this director's; use the same \
+               configuration on both"],
         ),
         (
             "a node that is not ready",
             |cluster, _| cluster.nodes[0].not_ready = Some("its checks know nothing".into()),
-            &["degraded node litsha21: is not ready to take over vips: its checks know nothing"],
+            &["degraded node litsha21: the node is not ready to take over VIPs, because its checks \
+               know nothing"],
         ),
         (
             "two faults with the same reason",
@@ -126,7 +132,7 @@ fn each_problem_is_reported_once() {
                 cluster.nodes[0].faults =
                     [("web".into(), "no carrier".into()), ("mail".into(), "no carrier".into())].into();
             },
-            &["degraded node litsha21: cannot take over vip mail, web: no carrier"],
+            &["degraded node litsha21: the node cannot take over vip mail, web, because no carrier"],
         ),
         (
             "a vip without an owner",
@@ -134,19 +140,20 @@ fn each_problem_is_reported_once() {
                 vips[0].owner = None;
                 vips[0].obstacles = [("litsha22".into(), "it is in standby".into())].into();
             },
-            &["critical vip web: no owner: litsha21 can own it; litsha22: it is in standby"],
+            &[
+                "critical vip web: the VIP has no owner: litsha21 can own it; litsha22 cannot own it, because it is in standby",
+            ],
         ),
         (
             "a full disk",
             |cluster, _| cluster.storage_error = Some("vote.json: No space left on device".into()),
-            &[
-                "degraded state: cannot be written, so this director keeps the old state: vote.json: No space left on device",
-            ],
+            &["degraded state: lvsd cannot write the cluster's state to disk, so this director cannot \
+               store new votes or commands: vote.json: No space left on device"],
         ),
         (
             "a cluster thread that does not respond",
             |cluster, _| cluster.age_seconds = 3.0,
-            &["critical cluster: the cluster thread does not respond; see the log"],
+            &["critical cluster: the thread that exchanges heartbeats does not respond; see the log"],
         ),
     ];
     for (name, change, expected) in table {
@@ -194,7 +201,15 @@ fn suggested_commands_pass_paths_and_interfaces_unchanged() {
 fn too_few_voters_are_reported_with_the_next_step() {
     // (nodes, voters, whether there is a tie-break, the end of the problem)
     let table = [
-        (1, 1, false, Some("no failover yet: only litsha21 votes; let another director and a witness join")),
+        (
+            1,
+            1,
+            false,
+            Some(
+                "there is no failover yet, because only litsha21 votes; let another director and a witness \
+                 join",
+            ),
+        ),
         (1, 1, true, Some("votes; let another director join")),
         (2, 1, false, Some("votes; let a witness or another director join")),
         (3, 1, false, Some("once they are up to date and all nodes hear each other")),
@@ -218,8 +233,11 @@ fn unfinished_changes_of_members_are_problems() {
     cluster.missing_voters = vec!["new".into()];
     cluster.nodes[1].retiring = true;
     let found = problems(&cluster, &vips);
-    assert!(found[0].starts_with("degraded node new: has a vote"), "{found:?}");
-    assert!(found[1].starts_with("degraded node litsha22: its removal has not finished"), "{found:?}");
+    assert!(found[0].starts_with("degraded node new: the node has a vote"), "{found:?}");
+    assert!(
+        found[1].starts_with("degraded node litsha22: the removal of the node has not finished"),
+        "{found:?}"
+    );
 }
 
 #[test]

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::cli::migrate::together::message::{Answer, Channel, Hello, WAIT};
+use crate::cli::output::{print_progress, print_remark};
 
 /// The time in which a machine must prove that it has a token.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,13 +61,13 @@ pub(super) async fn receive(
             token: Token::generate(KeyHash::of(identity.key()))?,
             holder: OnceLock::new(),
         };
-        println!("On {}, run:\n\n  {}\n", node.name, invitation.command(unit, address));
+        print_progress(format_args!("On {}, run:\n\n  {}\n", node.name, invitation.command(unit, address)));
         invitations.push(invitation);
     }
-    println!(
+    print_progress(format_args!(
         "This command waits for {LIFETIME_MINUTES} minutes, and changes nothing until all machines are ready.\n\
          A director's token amounts to root on all directors."
-    );
+    ));
 
     let expected = invitations.len();
     let acceptor = Arc::new(Acceptor { identity, invitations, text });
@@ -80,11 +81,11 @@ pub(super) async fn receive(
             }
             Some(arrival) = arrivals.join_next() => match arrival? {
                 Ok(Some(follower)) => {
-                    println!("{} is ready.", follower.name);
+                    print_progress(format_args!("{} is ready.", follower.name));
                     followers.insert(follower.name.clone(), follower);
                 }
                 Ok(None) => {}
-                Err(error) => eprintln!("{error:#}\nCorrect this, and repeat the command there."),
+                Err(error) => print_remark(format_args!("{error:#}\nCorrect this, and repeat the command there.")),
             },
             () = sleep_until(deadline) => bail!("the tokens have expired, and nothing was changed; repeat this command"),
         }

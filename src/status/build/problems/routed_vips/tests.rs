@@ -60,7 +60,7 @@ fn a_vip_that_this_director_does_not_advertise() {
     let mut standby = cluster();
     standby.nodes[0].state = NodeState::Standby;
     let cluster = cluster();
-    let reason = "vip anycast: this director does not advertise it: a reason";
+    let reason = "vip anycast: this director does not advertise the VIP: a reason";
     // name, VIP, cluster, problem
     let table = [
         ("advertised", vip(), &cluster, None),
@@ -84,7 +84,8 @@ fn a_vip_that_this_director_does_not_advertise() {
             RoutedVip { directors: unserved, ..vip() },
             &cluster,
             Some(
-                "critical vip anycast: no director that advertises it has a realserver for it; find out why the checks of its services fail"
+                "critical vip anycast: no director that advertises the VIP has a working realserver for \
+                 it; find out why the checks of its services fail"
                     .to_owned(),
             ),
         ),
@@ -125,7 +126,7 @@ fn addresses_in_a_network_of_the_director() {
     for (addresses, count) in table {
         assert_eq!(problems(vip(), None, 0, addresses).len(), count, "{addresses:?}");
     }
-    let expected = "degraded vip anycast: 203.0.113.1 is in the network 203.0.113.0/24 of eth0: hosts there look for it \
-                    by ARP instead of sending to a router; use an address that is in no network of the directors";
+    let expected = "degraded vip anycast: 203.0.113.1 is in the network 203.0.113.0/24 of eth0, so hosts there look \
+                    for it by ARP instead of sending to a router; use an address outside the directors' networks";
     assert_eq!(problems(vip(), None, 0, &["203.0.113.21/24"]), [expected]);
 }

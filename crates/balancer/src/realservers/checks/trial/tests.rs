@@ -26,7 +26,7 @@ async fn only_new_and_changed_checks_are_tried() {
         (
             "{ type = 'tcp', via = 'vip' }",
             2,
-            &["1 of 2 realservers would pass", "gave no result: connection refused, tried without the vip"],
+            &["1 of 2 realservers would pass", "gave no result: connection refused, tried without the VIP"],
         ),
         // These are more programs than slots.
         (

@@ -125,13 +125,13 @@ fn only_later_realservers_are_added_again() {
             &[1, 3, 4],
             "add service, add 1, add 3, add 4",
             "3 realservers added, 1 service added",
-            "was missing; missing: 10.0.0.1:80, 10.0.0.3:80, 10.0.0.4:80",
+            "the service was missing; the service lacked 10.0.0.1:80, 10.0.0.3:80, 10.0.0.4:80",
         ),
         (
             &[1, 2, 3, 4],
             "add 2, delete 3, add 3, delete 4, add 4",
             "1 realserver added, 2 realservers changed",
-            "missing: 10.0.0.2:80",
+            "the service lacked 10.0.0.2:80",
         ),
         (&[1, 2, 3, 4], "", "nothing to change", ""),
     ];
@@ -163,7 +163,7 @@ fn another_order_in_the_kernel_is_repaired() {
     };
     let steps = changes(&desired, &state_for(&desired, now), &actual, now);
     let found: Vec<_> = differences(&steps, &actual).into_iter().map(|it| it.found).collect();
-    assert_eq!(found, ["had another lookup table"]);
+    assert_eq!(found, ["the service had another lookup table for its scheduler"]);
     assert_eq!(short(&steps), "delete 2, add 2");
 }
 

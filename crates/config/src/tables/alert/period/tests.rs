@@ -76,15 +76,15 @@ fn periods_contain_the_same_times_as_in_mon() {
 #[test]
 fn an_invalid_period_is_rejected_with_its_wrong_part() {
     let table = [
-        ("never", "\"never\" has no {values} behind it"),
-        ("hr 9", "\"hr 9\" has no {values} behind it"),
+        ("never", "\"never\" is not followed by {values}"),
+        ("hr 9", "\"hr 9\" is not followed by {values}"),
         ("hr {9", "\"hr {9\" has no closing brace"),
-        ("hr {9} wd", "\"wd\" has no {values} behind it"),
+        ("hr {9} wd", "\"wd\" is not followed by {values}"),
         ("hr {}", "\"hr\" has no values"),
         ("hr {9,10}", "\"hr {9\" has no closing brace"),
-        ("hr {9},", "\",\" has nothing on one of its sides"),
-        ("{9}", "\"\" is none of yr mo wk yd md wd hr min sec"),
-        ("days {9}", "\"days\" is none of yr mo wk yd md wd hr min sec"),
+        ("hr {9},", "\",\" lacks a value on one side"),
+        ("{9}", "\"\" is not one of yr mo wk yd md wd hr min sec"),
+        ("days {9}", "\"days\" is not one of yr mo wk yd md wd hr min sec"),
         ("hr {9-25}", "\"9-25\" is not an hour: 0 to 23, or 12am to 11pm"),
         ("hr {9-}", "\"9-\" is not an hour: 0 to 23, or 12am to 11pm"),
         ("hr {13pm}", "\"13pm\" is not an hour: 0 to 23, or 12am to 11pm"),

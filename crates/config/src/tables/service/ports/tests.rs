@@ -65,11 +65,11 @@ fn mistakes_get_a_remedy() {
         (&["port = 1500", "port = [80, '1000-2000']"], "already a service for tcp 192.0.2.1:1500"),
         (&["port = [85, '80-90']"], "has port 85 twice"),
         (&["port = []"], "write port = [80, 443]"),
-        (&["port = [0, 80]"], "take it out of the list"),
+        (&["port = [0, 80]"], "remove it from the list"),
         (&["port = '90-80'"], "write the lower port first"),
         (&["port = '80,443'"], "or a list of both"),
         (&["protocol = ['tcp', 'udp']\npersistent = '1m'"], "1-65535"),
-        (&["port = [80, 443]\nrealservers = ['10.0.0.1:80']"], "take the port out"),
+        (&["port = [80, 443]\nrealservers = ['10.0.0.1:80']"], "remove the port"),
         (&["port = 21\nftp = true\nforward = 'dr'"], "list the passive ports"),
         (&["port = [20, 21]\nftp = true"], "write port = 21"),
     ];

@@ -41,7 +41,7 @@ fn faults_have_a_line_and_quote_nothing() {
         ("a read MARKER", "fewer than 32"),
         ("a read \"$\"", "quotes"),
         ("a read $\u{e9}", "ASCII"),
-        ("a operate $ http", "words follow"),
+        ("a operate $ http", "words after"),
         ("a operate $1", "line 1 has the same secret"),
         ("a maintain $ http $", "word 5 is not a service"),
     ];
