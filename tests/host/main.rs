@@ -14,6 +14,7 @@ mod imports;
 mod json;
 mod limits;
 mod log;
+mod messages;
 mod operator_commands;
 mod pacemaker;
 mod report;
