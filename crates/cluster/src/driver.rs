@@ -320,7 +320,7 @@ impl Driver {
             fds.extend(self.links.fds());
             fds.extend(self.claims.fds());
         }
-        let readable = os::poll(&fds).context("wait")?;
+        let readable = os::poll(&fds).context("cannot wait for its sockets")?;
 
         if let [_timer, is_woken, sockets @ ..] = readable.as_slice() {
             if *is_woken {

@@ -80,7 +80,7 @@ fn firewalls() {
     director.set_env("PATH", &shell.programs);
     director.stop(Signal::SIGKILL);
     director.start_again();
-    assert!(shell.diagnosis().skipped.concat().contains("service web: nft: No such file"));
+    assert!(shell.diagnosis().skipped.concat().contains("only in part: nft: No such file"));
     shell.install(
         "firewall-cmd",
         "case $* in

@@ -42,7 +42,7 @@ fn voters_abstain_until_they_have_caught_up_or_the_cluster_is_recovered() {
     lose_state(&mut witness);
     second.start();
     witness.start();
-    assert_eq!(command_for(&second, "lb1 knows the voters"), "ssh lb1 lvsd status");
+    assert_eq!(command_for(&second, "lb1, which knows the voters"), "ssh lb1 lvsd status");
     let command = command_for(&first, "do not vote (lb2, lb3); run `lvsd cluster recover`");
     shell(&first, &format!("{command} --yes"));
     until("lb1 serves alone", is_served);
