@@ -143,7 +143,7 @@ fn a_required_monitor_holds_its_group_through_restarts_and_reloads_until_it_expi
     drop_packets(&cluster.nodes[0], "input", "tcp dport 80");
     until("the pass has expired", || have_group(&cluster, &[]));
     assert!(!cluster.has_event(0, "vip_monitor_failed", "in a row"), "fewer than `fall` checks have failed");
-    until("an event reports the expiry", || cluster.has_event(0, "vip_monitor_failed", "expired"));
+    until("an event reports the expiry", || cluster.has_event(0, "vip_monitor_failed", "counts as failed"));
     until_printed(
         &cluster,
         1,

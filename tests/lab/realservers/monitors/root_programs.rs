@@ -53,9 +53,11 @@ impl Files {
 #[test]
 fn root_runs_what_is_closed_to_the_default_user() {
     let files = Files::new();
-    for (directory, program, remedy) in
-        [(0o755, 0o700, "chmod a+x "), (0o755, 0o750, "chmod a+x "), (0o700, 0o755, "copy the program to ")]
-    {
+    for (directory, program, remedy) in [
+        (0o755, 0o700, "run `chmod a+x "),
+        (0o755, 0o750, "run `chmod a+x "),
+        (0o700, 0o755, "copy the program to "),
+    ] {
         let (is_valid, stderr) = files.check(&[], directory, program);
         assert!(is_valid && stderr.starts_with("file: warning: line 7: the user "), "{stderr}");
         assert!(stderr.contains(&format!("is closed to it, so root runs it; {remedy}")), "{stderr}");
