@@ -57,7 +57,7 @@ fn the_end_of_forwarding_restores_what_the_kernel_has_overwritten() {
         NAMES.iter().zip(values).for_each(|(name, value)| host.node.set_sysctl(name, value));
         let mut director = host.start_director("");
         let refused = director.reload(&config(&format!("{nat}{nat6}scheduler = 'twos'")));
-        assert!(error_message(&refused).contains("undone"));
+        assert!(error_message(&refused).contains("undid all others"));
         assert_eq!(NAMES.map(|name| host.sysctl(name)), values, "undone");
         assert!(director.reload(&config(&format!("{nat}{nat6}"))).status.success());
         assert_eq!(NAMES.map(|name| host.sysctl(name)), ["0", "1", "1"]);

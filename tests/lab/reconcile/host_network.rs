@@ -137,7 +137,7 @@ fn another_host_has_the_vip() {
     let host = StandaloneDirector::new();
     let vips = [vip("web", "192.168.71.205/24", "eth0"), vip("web6", "fd00:71::205/64", "eth0")];
     let director = Director::start(&host.node, &vips.concat());
-    let conflict = |address: &str| has_problem(&director, &format!("uses {address}, too"));
+    let conflict = |address: &str| has_problem(&director, &format!("uses {address} too"));
     for (address, length) in [(VIP, 24), (VIP6, 64)] {
         assert!(!conflict(address));
         host.neighbour.add_address("eth0", &format!("{address}/{length}"));
