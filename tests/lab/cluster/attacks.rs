@@ -237,7 +237,10 @@ fn replays_are_rejected_and_a_foreign_address_is_not_taken_over() {
 
     cluster.station.add_address("eth0", &format!("{VIP}/32"));
     cluster.drop_heartbeats(0, BOTH_WAYS);
-    let reported = |index: usize| cluster.has_event(index, "vip_conflict", "which is not a director");
+    let reported = |index: usize| {
+        let parts = ["has not acquired the VIP", "which is not a director"];
+        parts.iter().all(|part| cluster.has_event(index, "vip_conflict", part))
+    };
     until("both other directors report the conflict", || reported(1) && reported(2));
     assert!(!cluster.has_vip(1) && !cluster.has_vip(2));
     // A status can be older than the latest event.

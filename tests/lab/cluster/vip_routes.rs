@@ -60,6 +60,7 @@ fn routes_move_with_their_vips_and_are_repaired() {
         until_answered("205", 0);
     }
     assert!(cluster.has_event(0, "drift_repaired", "the route 0.0.0.0/0 via 192.168.71.1"));
+    assert!(cluster.has_event(0, "drift_repaired", "was missing, so lvsd added it again"));
 
     cluster.run(0, ["vip", "move", "web", NAMES[1]]);
     until_answered("205", 1);

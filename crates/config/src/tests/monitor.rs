@@ -436,7 +436,9 @@ fn a_policy_that_leaves_writers_on_a_replica_gets_a_warning() {
              monitor = {{ type = 'redis', role = '{role}' }}\n{policy}"
         );
         let warnings = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap().warnings();
-        assert_eq!(warnings.iter().filter(|it| it.message.contains("a replica")).count(), count, "{text}");
+        let endings = ["writers to a replica", "although it is now a replica"];
+        let about_writers = warnings.iter().filter(|it| endings.iter().any(|end| it.message.ends_with(end)));
+        assert_eq!(about_writers.count(), count, "{text}");
     }
 }
 
