@@ -4,6 +4,8 @@
 # build_archive: writes a folder that any web server can serve: archives for apt and dnf, signed with the key LVSD_SIGNING_KEY of gpg.
 build_archive() {
     local archive=${out:?}/archive
+    need_packages apt-utils createrepo-c gnupg rpm
+    rm -rf "$archive"
     mkdir -p "$archive"/{apt,rpm}
     gpg --armor --export "$LVSD_SIGNING_KEY" >"$archive/lvsd.asc"
     [ -s "$archive/lvsd.asc" ] || die "gpg has no key $LVSD_SIGNING_KEY; \`gpg --list-secret-keys\` lists those that it has"

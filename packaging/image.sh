@@ -5,8 +5,9 @@
 IMAGE_PACKAGES=nftables,util-linux,busybox-static,iputils-ping,ca-certificates
 
 # build_image ARCHITECTURE: writes an image with the content of the Debian package, in the format of OCI and of `docker save`.
+# It also writes the files that start this image.
 build_image() {
-    local image=${out:?}/image base=$out/base-$1 config manifest
+    local image=${out:?}/image base=$out/base-$1 config manifest file
     local blobs=$image/blobs/sha256 contents=() layers=()
     mkdir -p "$blobs" "$image/root"
     # All versions have the same first layer. Its packages are only unpacked, which also works for other architectures.
@@ -39,6 +40,9 @@ build_image() {
         --args "${layers[@]}" >"$image/manifest.json"
     archive_of "$image" blobs index.json manifest.json oci-layout >"$out/lvsd-$version-$1.oci.tar"
     rm -r "$image"
+    for file in compose.yml static-pod.yml; do
+        sed "s/image: lvsd:.*/image: lvsd:$version/" "deploy/containers/$file" >"$out/$file"
+    done
 }
 
 # archive_of DIRECTORY FILE...: prints an archive that does not depend on who makes it, and when.

@@ -37,6 +37,8 @@ remove_former_unit lvsd.service
 remove_former_unit lvsd-witness.service
 remove_former_unit lvsd-executor.service
 remove_former_unit lvsd-executor.socket
+# The package has taken over the files of a tarball.
+rm -rf /usr/lib/lvsd-installer
 systemd-sysusers lvsd.conf
 systemd-tmpfiles --create lvsd.conf
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi

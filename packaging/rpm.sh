@@ -1,6 +1,14 @@
 # shellcheck shell=bash
 # Builds RPM packages. Source this file.
 
+# extract_for_other_systems PACKAGE DIRECTORY: extracts a Debian package without what only Debian uses.
+extract_for_other_systems() {
+    local zsh=$2/usr/share/zsh
+    dpkg-deb --extract "$1" "$2"
+    rm -r "$2"/usr/share/{lintian,doc/*/changelog.Debian.gz}
+    [ ! -d "$zsh" ] || mv "$zsh/vendor-completions" "$zsh/site-functions"
+}
+
 # build_rpms ARCHITECTURE CPU: converts the Debian packages of $version in $out, so that both have the same files.
 build_rpms() {
     local work=$PWD/${out:?}/rpm package
@@ -17,11 +25,8 @@ build_rpms() {
     rm -rf "$work"
     mkdir -p "$work/BUILD"
     for package in lvsd lvsd-ipvsadm; do
-        dpkg-deb --extract "$out/${package}_$version-1_$1.deb" "$work/$package"
+        extract_for_other_systems "$out/${package}_$version-1_$1.deb" "$work/$package"
     done
-    rm -r "$work"/*/usr/share/{lintian,doc/*/changelog.Debian.gz}
-    mkdir "$work/lvsd/usr/share/zsh/site-functions"
-    mv "$work"/lvsd/usr/share/zsh/{vendor-completions,site-functions}/_lvsd
     mkdir "$work/lvsd-ipvsadm/usr/sbin"
     for package in ipvsadm ipvsadm-save ipvsadm-restore; do ln -s lvsd "$work/lvsd-ipvsadm/usr/sbin/$package"; done
     rm -r "$work/lvsd-ipvsadm/sbin"

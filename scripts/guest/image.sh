@@ -15,7 +15,7 @@ BOOT_MODULES="virtio_pci virtio_console virtio_blk 9pnet_virtio 9p overlay ext4"
 DEBIAN_DOWNLOADS="nftables iputils-ping ipvsadm mon"
 
 # Packages that the new Debian has for the tests. An emulated guest would need two minutes to install them.
-DEBIAN_TOOLS="crun,curl,keepalived,libtime-period-perl,mon-client,msmtp-mta,podman,systemd-container"
+DEBIAN_TOOLS="catatonit,crun,curl,keepalived,libtime-period-perl,mon-client,msmtp-mta,podman,podman-compose,systemd-container"
 
 # The roots of machines in the guest (scripts/guest/machines.sh): name, suite of Debian, what the machines have besides systemd, and what
 # they can install besides the needs of lvsd. The last one installs packages as systems with RPM do.
