@@ -1,4 +1,4 @@
-# Runs a director with Docker or Podman. See "Container image" in docs/start/installation.md.
+# Runs a director with Docker or Podman. See docs/guides/containers.md.
 services:
   lvsd:
     container_name: lvsd

@@ -1,5 +1,5 @@
 # Keeps the address of the Kubernetes API on one of the control-plane nodes. Copy this file to /etc/kubernetes/manifests/lvsd.yml on each.
-# See "A static pod" in docs/start/installation.md.
+# See docs/recipes/static-pod.md.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -23,15 +23,15 @@ install_image() {
     install target/lab/podman-compose /usr/local/sbin &&
         cp "${packages:?}"/{lvsd-1.0.0-amd64.oci.tar,compose.yml} /root &&
         sed -i 's/lvsd:1.1.0/lvsd:1.0.0/' /root/compose.yml &&
-        on_machine "$(commands docs/start/installation.md '## Container image')" &&
+        on_machine "$(commands docs/guides/containers.md '# Running lvsd')" &&
         on_machine "$(readme_after 'apt install' | sed '/^END/q')" &&
-        on_terminal "$(commands docs/start/installation.md '## Container image' 2)" &&
+        on_terminal "$(commands docs/guides/containers.md '# Running lvsd' 2)" &&
         podman exec lvsd lvsd check &&
         has_capabilities lvsd c0008034e0
 }
 
 remove_image() {
-    on_terminal "$(commands docs/start/installation.md 'To remove everything')" &&
+    on_terminal "$(commands docs/guides/containers.md 'To remove everything')" &&
         rm /root/*.tar
 }
 
@@ -71,8 +71,8 @@ test_static_pod() {
     cp "$packages/lvsd-1.0.0-amd64.oci.tar" /root
     # Unlike Kubernetes, this Podman does not give a pod in the host's network the name of the host. The guest counts no memory.
     sed 's/lvsd:1.1.0/lvsd:1.0.0/; /memory:/d; s/^  hostNetwork: true/&\n  hostname: cp1/' "$packages/static-pod.yml" >/root/static-pod.yml
-    check "the node can be prepared" on_machine "$(commands docs/start/installation.md '### A static pod' | sed 's/^ctr .* import/podman load --input/')"
-    check "the pod can be added" on_machine "$(commands docs/start/installation.md '### A static pod' 2)"
+    check "the node can be prepared" on_machine "$(commands docs/recipes/static-pod.md '# The Kubernetes API' | sed 's/^ctr .* import/podman load --input/')"
+    check "the pod can be added" on_machine "$(commands docs/recipes/static-pod.md '# The Kubernetes API' 2)"
     check "the pod starts" podman kube play $pod
     check "it has only the named capabilities" has_capabilities lvsd-lvsd c000807400
     wait_for "the VIP is there before the API" has_guest_vip

@@ -26,7 +26,7 @@ new_machine() {
 
 # check_removal: removes lvsd, and compares the machine with $work/before.
 check_removal() {
-    check "lvsd can be removed" on_machine "$(commands docs/start/installation.md 'The installer of a tarball')"
+    check "lvsd can be removed" on_machine "$(commands docs/guides/removal.md 'The installer of a tarball')"
     in_machine "$machine" sh -c 'ip address show dev eth0; cat /proc/net/ip_vs; nft list tables; ls /run; ps -e' >"$work/kernel" 2>&1 || true
     check "the machine still has its own address" grep -F 192.0.2.21/ "$work/kernel"
     check "its addresses, services, rules and processes are gone" fails grep -e 192.0.2.205 -e TCP -e lvsd "$work/kernel"

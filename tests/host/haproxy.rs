@@ -1,4 +1,4 @@
-//! HAProxy and lvsd get the same answers of an agent. `docs/concepts/health.md` has the differences.
+//! HAProxy and lvsd get the same answers of an agent. `docs/recipes/agents.md` has the differences.
 
 use std::fs;
 use std::path::Path;

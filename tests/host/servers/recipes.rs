@@ -1,11 +1,11 @@
-//! The recipes of `docs/concepts/health.md`.
+//! The recipes of `docs/recipes/other-protocols.md`.
 
 use super::{PASSWORD, Site, free_ports};
 
 /// The keys of the monitor below this heading.
 fn recipe(heading: &str) -> &'static str {
     let (_, section) =
-        include_str!("../../../docs/concepts/health.md").split_once(&format!("### {heading}\n")).unwrap();
+        include_str!("../../../docs/recipes/other-protocols.md").split_once(&format!("## {heading}\n")).unwrap();
     section.split_once("monitor = { ").unwrap().1.split_once(" }\n```").unwrap().0
 }
 

@@ -1,4 +1,4 @@
-//! Rules 2 and 7 for a program that listens at the VIP itself (docs/concepts/failover.md, "Connections of local programs").
+//! Rules 2 and 7 for a program that listens at the VIP itself (docs/rules/failover.md, "Connections of local programs").
 //!
 //! Each address of a VIP has a client that waits for the program on the owner. A client that sends would get a reset without lvsd's help.
 

@@ -20,11 +20,11 @@ use super::model::Model;
 use super::runs_release;
 use super::scenario::Monitor;
 
-/// The time in which checks notice a change (docs/concepts/health.md, "Rise and fall").
+/// The time in which checks notice a change (docs/rules/health.md, "Rise and fall").
 const DETECTION: Duration = INTERVAL.saturating_mul(FALL).saturating_add(TIMEOUT);
 /// The time in which a VIP then moves: `dampen`, and two seconds for the other directors' checks and the handover.
 const REACTION: Duration = DETECTION.saturating_add(DEADTIME).saturating_add(Duration::from_secs(2));
-/// docs/concepts/failover.md, "The return of a director": a VIP waits for a minute at most.
+/// docs/rules/failover.md, "The return of a director": a VIP waits for a minute at most.
 const RETURN: Duration = Duration::from_secs(60);
 /// The same page, "Failover time": how long the status names a slow disk.
 const SLOW_DISK_REPORT: Duration = Duration::from_secs(60);
@@ -109,7 +109,7 @@ impl History {
         action::is_blackout(self.actions())
     }
 
-    /// Whether a pair has lost its heartbeats, and nothing else. No VIP may stop or move then (docs/concepts/failover.md, "The gateway as
+    /// Whether a pair has lost its heartbeats, and nothing else. No VIP may stop or move then (docs/rules/failover.md, "The gateway as
     /// the witness").
     fn has_divided_pair(&self) -> bool {
         let is_partition = |action| matches!(action, Action::Begin(Fault::Node(_, Outage::Partitioned), _));
@@ -144,7 +144,7 @@ impl History {
                 !matches!(outage, Outage::Stopped | Outage::Restarted)
                     && phase.forwarders[vip].first.contains(&node)
             }
-            // docs/concepts/failover.md, "A VIP that follows a program": the owner releases the VIP at once.
+            // docs/rules/failover.md, "A VIP that follows a program": the owner releases the VIP at once.
             Some(Action::Begin(Fault::Program(node), _)) => {
                 matches!(phase.model.scenario.monitor, Some(Monitor::Required | Monitor::Stateless))
                     && phase.forwarders[vip].first.contains(&node)
@@ -154,7 +154,7 @@ impl History {
         })
     }
 
-    /// Whether a VIP may go to a director that cannot continue a drain (docs/concepts/kernel.md, "Draining"). That needs a warning, an owner
+    /// Whether a VIP may go to a director that cannot continue a drain (docs/rules/kernel.md, "Draining"). That needs a warning, an owner
     /// that cannot keep the VIP, or a director that reaches more.
     fn may_give_up_drain(&self, vip: usize) -> bool {
         let scenario = &self.before.scenario;
@@ -196,7 +196,7 @@ impl History {
         if self.has_return() { RETURN } else { REACTION + self.delay_by_slowness() }
     }
 
-    /// How much later lvsd may react (docs/concepts/failover.md, "Failover time").
+    /// How much later lvsd may react (docs/rules/failover.md, "Failover time").
     fn delay_by_slowness(&self) -> Duration {
         match self.slowness() {
             // A vote takes two calls of `fdatasync`.
@@ -248,7 +248,7 @@ impl Phase {
 
     /// Whether a director has advertised the service's routed VIP and can have missed a change of the service. Without a daemon, its kernel
     /// forwards until the route expires (docs/concepts/routed-vips.md, "Maintenance and failures"). Without a majority, it still checks and
-    /// reloads, but uses the overrides of the last document (docs/concepts/failover.md).
+    /// reloads, but uses the overrides of the last document (docs/rules/failover.md).
     fn has_outdated_forwarder(&self, service: usize) -> bool {
         let scenario = &self.model.scenario;
         let is_outdated = |node: &usize| match self.model.outage(*node) {

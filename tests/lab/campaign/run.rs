@@ -36,7 +36,7 @@ const ARP_INTERVAL: Duration = Duration::from_millis(500);
 const BURST: usize = 6;
 /// The shortest pause between two observations. A step ends only if no VIP has moved for this time.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Younger connections can break when their director fails (docs/concepts/failover.md, "Connections after a move").
+/// Younger connections can break when their director fails (docs/rules/failover.md, "Connections after a move").
 const SYNC_DELAY: Duration = Duration::from_secs(2);
 /// The time that an observation leaves sessions for their answers, unless the links are slow.
 const ROUND_TRIP: Duration = Duration::from_millis(50);

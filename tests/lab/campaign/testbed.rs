@@ -284,7 +284,7 @@ impl Testbed {
             return [format!("{path}&dry_run=true"), path].iter().try_for_each(post);
         }
         self.post(node, &path).or_else(|refusal| {
-            // docs/concepts/failover.md, "The document": changes can wait for space. An operator who is told so makes some, and tries again.
+            // docs/rules/failover.md, "The document": changes can wait for space. An operator who is told so makes some, and tries again.
             let disk = &self.disks[model.full_disk().ok_or(refusal)?];
             disk.make_space();
             std::thread::sleep(config::DEADTIME);

@@ -1,4 +1,4 @@
-//! Lets a director lose its VLAN (docs/concepts/failover.md, "A VIP is where its network is").
+//! Lets a director lose its VLAN (docs/rules/failover.md, "A VIP is where its network is").
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Rules 2, 3, 7 and 9 for open connections, UDP flows and persistent clients.
 //!
-//! The sources are "Connections of a dead realserver" in docs/concepts/health.md, and "Connections after a move" in docs/concepts/failover.md.
+//! The sources are "Connections of a dead realserver" in docs/rules/health.md, and "Connections after a move" in docs/rules/failover.md.
 
 use std::time::{Duration, Instant};
 
@@ -161,7 +161,7 @@ impl Tracked {
         let is_removed = match model.overrides.get(&realserver) {
             Some(kind) => *kind == Override::Disable,
             None if model.is_in_file(realserver) => model.is_dead(realserver) && !service.quiesces,
-            // docs/concepts/kernel.md, "Draining".
+            // docs/rules/kernel.md, "Draining".
             None => {
                 model.is_dead(realserver) && (service.is_persistent || service.is_udp) && service.is_in_file
             }
@@ -174,7 +174,7 @@ impl Tracked {
         };
         // With the `sloppy_tcp` of routed VIPs, the reset comes from the next server.
         let lacks_reset = model.scenario.vips.iter().any(|it| it.is_routed) && !now.has_answer(index);
-        // docs/concepts/health.md, "Dead realservers in a cluster": a director that cannot ask the others may keep the connections.
+        // docs/rules/health.md, "Dead realservers in a cluster": a director that cannot ask the others may keep the connections.
         let is_partitioned = |director: &usize| model.outage(*director) == Some(Outage::Partitioned);
         let is_postponed = model.scenario.vips[service.vip].is_routed
             && model.changed_in_outage.contains(&index)

@@ -7,17 +7,17 @@ use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exemption {
-    // docs/concepts/health.md, "Connections of a dead realserver".
+    // docs/rules/health.md, "Connections of a dead realserver".
     DeadRealserver,
     DisabledRealserver,
     UnreachableRealserver,
     FailedHealthPort,
     RetiredFallback,
-    // docs/concepts/kernel.md, "Draining".
+    // docs/rules/kernel.md, "Draining".
     DeletedWithoutDrain,
     DeletedWhileDown,
     BootDuringDrain,
-    // docs/concepts/failover.md, "Connections after a move".
+    // docs/rules/failover.md, "Connections after a move".
     MasqueradingWithoutCluster,
     PowerLossOfAll,
     /// docs/reference/status.md, "Different realservers".

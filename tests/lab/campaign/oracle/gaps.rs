@@ -13,7 +13,7 @@ use crate::campaign::scenario::NODES;
 
 /// The time that clients can lose to the other programs of their guest. It is too short for a repeated SYN.
 const SCHEDULING: Duration = Duration::from_millis(500);
-/// docs/concepts/failover.md, "A VIP is where its network is": the time in which an owner notices that it reaches no host.
+/// docs/rules/failover.md, "A VIP is where its network is": the time in which an owner notices that it reaches no host.
 const SILENCE: Duration = Duration::from_secs(3);
 
 /// The default of `initdead`: how long the DC waits for a node that stays down after all nodes have started.
@@ -81,7 +81,7 @@ impl Impact {
     fn usual_outage(self, history: &History, vip: usize) -> Duration {
         match self {
             Self::None => Duration::ZERO,
-            // docs/concepts/failover.md, "Connections after a move": the next owner waits so long for copies.
+            // docs/rules/failover.md, "Connections after a move": the next owner waits so long for copies.
             Self::PlannedMove => DEADTIME / 2,
             // The lease ends after the first `deadtime`. The second is for an election.
             Self::Failover => 2 * DEADTIME,

@@ -1,4 +1,4 @@
-//! Rules 3 and 4: where VIPs are, and when they may move (docs/concepts/failover.md, "Placement").
+//! Rules 3 and 4: where VIPs are, and when they may move (docs/rules/failover.md, "Placement").
 
 use std::time::Duration;
 

@@ -45,8 +45,8 @@ fn is_about_missing_copies(problem: &Value) -> bool {
     problem["what"].as_str().unwrap().contains("connections or their realservers")
 }
 
-/// A director lacks the connections of a realserver that only the others drain (docs/concepts/kernel.md, "Draining"). The status reports that
-/// (docs/concepts/failover.md, "Missing copies of connections").
+/// A director lacks the connections of a realserver that only the others drain (docs/rules/kernel.md, "Draining"). The status reports that
+/// (docs/rules/failover.md, "Missing copies of connections").
 fn is_about_missing_drain(now: &Phase, problem: &Value) -> bool {
     let is_named = |&(director, realserver): &(usize, usize)| {
         now.model.scenario.service_of(realserver).drains
