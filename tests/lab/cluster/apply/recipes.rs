@@ -17,7 +17,7 @@ use client::{Connections, Request, Traffic};
 use mutations::{Mutation, mutations};
 use site::Site;
 
-/// The changes that can stop clients with status 0, each with its words under "What lvsd cannot know" in `docs/guides/changes.md`.
+/// The changes that can stop clients with status 0, each with its words under "What lvsd cannot know" in `docs/rules/changes.md`.
 const UNKNOWABLE: [(&str, &str); 2] = [
     ("vip.0.interface = \"eth1\"", "another interface with a carrier"),
     ("vip.0.monitor.role = \"replica\"", "`role = \"replica\"`"),
@@ -45,7 +45,7 @@ enum Effect {
 }
 
 fn is_explained(mutation: &Mutation) -> bool {
-    let manual = include_str!("../../../../docs/guides/changes.md");
+    let manual = include_str!("../../../../docs/rules/changes.md");
     let (_, limits) = manual.split_once("### What lvsd cannot know").unwrap();
     UNKNOWABLE.iter().any(|(change, words)| mutation.to_string() == *change && limits.contains(words))
 }
