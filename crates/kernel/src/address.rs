@@ -1,4 +1,7 @@
 //! The interfaces of this machine, their addresses, and the routes that lead out of them.
+//!
+//! The machine keeps accepting packets for an address while its prefix length or interface changes. For IPv6, a local route with a lifetime
+//! of one second covers that change.
 
 #[cfg(test)]
 mod tests;

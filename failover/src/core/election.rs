@@ -20,7 +20,8 @@
 //! - A node that is writing neither stands nor gives a pre-vote. A later term therefore begins only if a majority has finished writing.
 //! - A vote that arrives after the candidate's timeout resumes the candidacy. The timeout only lets faster nodes try.
 //! - The wait for pre-votes grows while there is no DC, because a round trip can be longer than `keepalive`.
-//! - A DC that is deposed again and again lets the others stand first, because their links may be better.
+//! - A DC that is deposed twice within eight times `deadtime` lets the others stand first, because their links may be better. It waits for
+//!   three times `deadtime`, provided that they have a majority without it.
 //!
 //! # States
 //!

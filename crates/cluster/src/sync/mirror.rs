@@ -5,7 +5,7 @@
 //! like the kernel's copies.
 //!
 //! The entries are in B-trees: no insertion pauses to grow a table, clients cannot choose colliding keys, and a [`Cursor`] continues at a
-//! key, whatever has changed meanwhile.
+//! key, whatever has changed meanwhile. A copy for another director begins with the open connections.
 
 mod group;
 mod shards;
