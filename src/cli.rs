@@ -39,6 +39,8 @@ mod operator;
 mod output;
 mod plan;
 mod realserver;
+#[cfg(test)]
+mod reference;
 mod reload;
 mod report;
 mod route;

@@ -1,4 +1,5 @@
-# Publishes the release of a tag. Only the last job has the signing key and may write; it compiles and runs no library of lvsd.
+# Publishes the release of a tag. Only the job `publish` has the signing key and may change the repository;
+# it compiles and runs no library of lvsd.
 name: Release
 
 on:
@@ -31,6 +32,9 @@ jobs:
           name: release
           path: target/package
           if-no-files-found: error
+      - uses: actions/upload-pages-artifact@184611a949513b20f61dfa428290541c8711cfdf # v5.0.1
+        with:
+          path: target/manual
 
   publish:
     needs: [test, build]
@@ -55,3 +59,14 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
           LVSD_SIGNING_SECRET: ${{ secrets.LVSD_SIGNING_SECRET }}
+
+  site:
+    needs: publish
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    environment: github-pages
+    permissions:
+      pages: write
+      id-token: write
+    steps:
+      - uses: actions/deploy-pages@368f82528645a54fb793d4d04e342629a3f51346 # v5.0.1

@@ -82,6 +82,41 @@ fn each_link_leads_to_a_file_and_its_heading() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+#[test]
+fn the_table_of_contents_has_each_page() {
+    // Released alert rules link to the last one, which only leads to its successor.
+    const UNLISTED: [&str; 2] = ["SUMMARY.md", "routed-vips.md"];
+    let manual = root().join("docs").canonicalize().unwrap();
+    let contents = fs::read_to_string(manual.join("SUMMARY.md")).unwrap();
+    for path in documents().keys() {
+        let Ok(page) = path.strip_prefix(&manual) else { continue };
+        let page = page.to_str().unwrap();
+        assert!(
+            contents.contains(&format!("]({page})")) || UNLISTED.contains(&page),
+            "docs/SUMMARY.md lacks {page}"
+        );
+    }
+}
+
+/// A link to a file of `configs`, followed by a copy of that file. GitHub cannot include files in a page.
+fn copied_example() -> Regex {
+    Regex::new(r"(?s)\]\(\.\./\.\./(configs/[\w.-]+)\):\n\n```toml\n(.*?\n)```\n")
+        .expect("a valid expression")
+}
+
+#[test]
+fn each_recipe_shows_its_current_file() {
+    let copied = copied_example();
+    let mut count = 0;
+    for (path, text) in documents() {
+        for (_, [file, copy]) in copied.captures_iter(&text).map(|it| it.extract()) {
+            assert_eq!(copy, fs::read_to_string(root().join(file)).unwrap(), "{}", path.display());
+            count += 1;
+        }
+    }
+    assert!(count >= 8, "only {count} copies were found");
+}
+
 /// Examples are the `toml` blocks, and the here-documents that write a `.toml` file. Mark a block of single keys as `text`.
 #[test]
 fn each_example_is_valid_without_warnings() {
@@ -99,7 +134,10 @@ fn each_example_is_valid_without_warnings() {
     write("authkeys", "auth 1\n1 sha256 it is long enough\n");
 
     let mut count = 0;
+    let copied = copied_example();
     for (path, text) in documents() {
+        // The files of `configs` have tests of their own.
+        let text = copied.replace_all(&text, "");
         for (_, [example]) in block.captures_iter(&text).map(|it| it.extract()) {
             for (_, [name]) in secret.captures_iter(example).map(|it| it.extract()) {
                 let content = match name {

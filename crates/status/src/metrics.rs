@@ -1,6 +1,6 @@
 //! All metrics, and their text for `/metrics`.
 //!
-//! To add a metric, add a row to one of the tables, and to those in `docs/reference/status.md`.
+//! To add a metric, add a row to one of the tables. `UPDATE=1 ./scripts/test --unit status` writes `docs/reference/metrics.md` from them.
 //! Source of the format: "Exposition formats" in Prometheus' documentation. `promtool` and all versions of Prometheus read it.
 
 use std::collections::BTreeMap;

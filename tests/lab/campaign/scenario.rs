@@ -211,7 +211,7 @@ impl Scenario {
             is_ipv6,
             is_udp,
             is_persistent: !is_routed && random.once_in(4),
-            // docs/rules/failover.md, "Directors as realservers", asks for this monitor.
+            // docs/recipes/directors-as-realservers.md asks for this monitor.
             is_checked_via_vip: hosts[0] < NODES || random.once_in(4),
             quiesces: !is_udp && (is_routed || random.once_in(4)),
             drains: !random.once_in(4),
