@@ -4,8 +4,9 @@ use super::{PASSWORD, Site, free_ports};
 
 /// The keys of the monitor below this heading.
 fn recipe(heading: &str) -> &'static str {
-    let (_, section) =
-        include_str!("../../../docs/recipes/other-protocols.md").split_once(&format!("## {heading}\n")).unwrap();
+    let (_, section) = include_str!("../../../docs/recipes/other-protocols.md")
+        .split_once(&format!("## {heading}\n"))
+        .unwrap();
     section.split_once("monitor = { ").unwrap().1.split_once(" }\n```").unwrap().0
 }
 

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use regex::Regex;
 use support::events::Events;
 
+use crate::Path;
 use crate::metrics::{render, wrong_tokens};
 use crate::sample::rich;
 
@@ -20,7 +21,12 @@ further notes on some of them.
 
 /// The text of a director that has a sample of each metric.
 fn all_metrics() -> String {
-    let status = rich();
+    let mut status = rich();
+    let realserver = &mut status.services[0].realservers[0];
+    let check = realserver.check.as_deref().unwrap().clone();
+    realserver.path = Some(Box::new(Path { works: true, vip: "192.0.2.205:80".parse().unwrap(), check }));
+    realserver.source_ports_used = Some(1);
+    realserver.other_role = true;
     render(&status, &Events::default().totals()).unwrap() + &wrong_tokens(&status, 0).unwrap()
 }
 
