@@ -114,7 +114,7 @@ other_programs() { stage "tests with other programs" 2 60 test_with_other_progra
 tour() { stage "tour of the demo" 2 120 tests/tour; }
 installation() { stage "installation of the last commit" 4 250 install_commit; }
 release() { stage "preparing and publishing a release" 1 30 tests/release; }
-packages() { stage "packages" 18 2000 'note_failed_checks tests/packages'; }
+packages() { stage "packages" 25 2800 'note_failed_checks tests/packages'; }
 
 test_with_other_programs() {
     need_packages chromium chromium-driver haproxy pacemaker-cli-utils prometheus-alertmanager \
