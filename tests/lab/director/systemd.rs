@@ -63,6 +63,8 @@ fn the_units_start_restart_reload_and_stop_lvsd() {
     run("ip link set unit0 up").unwrap();
     fs::copy(LVSD, "/usr/sbin/lvsd").unwrap();
     fs::create_dir_all("/etc/lvsd").unwrap();
+    // The package creates this directory, without which the unit cannot keep its leases over a restart.
+    fs::create_dir_all("/sys/fs/bpf/lvsd").unwrap();
     fs::write(FILE_PATH, FILE).unwrap();
     for unit in ["lvsd.service", "lvsd-witness.service", "lvsd-executor.service", "lvsd-executor.socket"] {
         fs::copy(repository().join("configs").join(unit), format!("/etc/systemd/system/{unit}")).unwrap();
