@@ -8,7 +8,7 @@ const INTRODUCTION: &str = "\
 # All options
 
 This page is generated from the program: it has the text of `lvsd COMMAND --help` for each command. [Commands](commands.md) explains what
-they do, and has their exit statuses. It also describes `--socket`, `--json` and `--node`, which this page leaves out.
+they do, and has their exit statuses.
 ";
 
 /// The width of a block that the site shows without scrolling, in columns.
@@ -33,12 +33,7 @@ fn write_subcommands(page: &mut String, parent: &Command) {
 
 #[test]
 fn the_reference_has_the_help_of_each_command() {
-    let mut command = super::command().disable_help_subcommand(true).mut_args(|option| {
-        let is_repeated = option.is_global_set() || option.is_hide_set();
-        option.hide(is_repeated)
-    });
-    command.build();
     let mut page = INTRODUCTION.to_owned();
-    write_subcommands(&mut page, &command);
+    write_subcommands(&mut page, &super::command());
     fixtures::assert_generated("docs/reference/options.md", &page);
 }
