@@ -35,5 +35,5 @@ fn write_subcommands(page: &mut String, parent: &Command) {
 fn the_reference_has_the_help_of_each_command() {
     let mut page = INTRODUCTION.to_owned();
     write_subcommands(&mut page, &super::command());
-    fixtures::assert_generated("docs/reference/options.md", &page);
+    fixtures::assert_golden("docs/reference/options.md", &page);
 }

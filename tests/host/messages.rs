@@ -112,11 +112,7 @@ fn each_kind_of_message_matches_its_golden_file() {
             writeln!(text, "# {path}\n{}\n", messages.join("\n")).unwrap();
         }
         text.pop();
-        let path = root().join(format!("tests/messages/{}.txt", catalogue.name));
-        if env::var_os("UPDATE").is_some() {
-            fs::write(&path, &text).unwrap();
-        }
-        assert!(text == fs::read_to_string(&path).unwrap(), "{} is outdated; use UPDATE=1", path.display());
+        fixtures::assert_golden(&format!("tests/messages/{}.txt", catalogue.name), &text);
     }
 }
 

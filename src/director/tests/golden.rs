@@ -60,11 +60,7 @@ fn compare(name: &str, status: &Status, objects: &[&str]) {
             page::content(&page::Context::new(status, &History::default(), &[], now()), &view).unwrap().body,
         ),
     ] {
-        let path = format!("{}/src/director/tests/golden/{name}.{extension}", env!("CARGO_MANIFEST_DIR"));
-        if std::env::var_os("UPDATE").is_some() {
-            std::fs::write(&path, &actual).unwrap();
-        }
-        assert!(actual == std::fs::read_to_string(&path).unwrap(), "{path} differs from:\n{actual}");
+        fixtures::assert_golden(&format!("src/director/tests/golden/{name}.{extension}"), &actual);
     }
 }
 

@@ -6,13 +6,7 @@ use crate::sample::{hostile, now, rich, routed_vip};
 /// `UPDATE=1 cargo test --lib` writes the sample again after an intended change.
 #[test]
 fn the_text_matches_the_sample() {
-    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/src/sample.txt");
-    let text = render(&rich(), now(), Style::default());
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(golden, &text).unwrap();
-    }
-    let expected = std::fs::read_to_string(golden).unwrap_or_default();
-    assert!(text == expected, "{text}\nexpected:\n{expected}");
+    fixtures::assert_golden("crates/status/src/sample.txt", &render(&rich(), now(), Style::default()));
 }
 
 #[test]

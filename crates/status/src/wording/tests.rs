@@ -147,9 +147,5 @@ fn all_sentences_match_the_golden_file() {
         lines.retain(|line| seen.insert(line.clone()));
     }
     let text = sections.iter().map(|lines| lines.join("\n") + "\n").collect::<Vec<_>>().join("\n");
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/wording/sentences.txt");
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(path, &text).unwrap();
-    }
-    assert!(text == std::fs::read_to_string(path).unwrap(), "{path} differs from:\n{text}");
+    fixtures::assert_golden("crates/status/src/wording/sentences.txt", &text);
 }

@@ -53,5 +53,5 @@ fn the_reference_lists_each_metric() {
     for row in rows {
         writeln!(page, "{row}").unwrap();
     }
-    fixtures::assert_generated("docs/reference/metrics.md", &page);
+    fixtures::assert_golden("docs/reference/metrics.md", &page);
 }

@@ -52,11 +52,7 @@ fn session(status: &Status, style: Style) -> String {
 }
 
 fn compare(name: &str, actual: &str) {
-    let path = format!("{}/src/text/screens/{name}.txt", env!("CARGO_MANIFEST_DIR"));
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(&path, actual).unwrap();
-    }
-    assert!(actual == std::fs::read_to_string(&path).unwrap(), "{path} differs from:\n{actual}");
+    fixtures::assert_golden(&format!("crates/status/src/text/screens/{name}.txt"), actual);
 }
 
 /// Only the released first line, commands and paths may be wider than the terminal.
