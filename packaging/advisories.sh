@@ -11,7 +11,7 @@ check_advisories() (
         echo "**The libraries of this release were NOT checked for known vulnerabilities,** because RustSec's database could not be fetched."
         exit 0
     fi
-    CARGO_PROFILE_DEV_DEBUG=false need_tool cargo-audit@0.23.0 4 --debug >&2 || exit 1
+    need_unoptimised_tool cargo-audit@0.23.0 4 >&2 || exit 1
     cargo audit --no-fetch --stale --db "$database" >&2 ||
         die "the libraries have not passed \`cargo audit\`; update them, or ignore an advisory in .cargo/audit.toml, with the reason"
     echo "The libraries of this release have passed \`cargo audit\` with RustSec's database of $(git -C "$database" log -1 --format=%cs)."

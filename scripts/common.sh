@@ -165,6 +165,9 @@ need_tool() {
     command -v "${1%@*}" >/dev/null || long_step "compiling $1" "$2" cargo install --quiet --locked "$1" "${@:3}"
 }
 
+# need_unoptimised_tool NAME@VERSION MINUTES: the same for a tool that does little work. Optimising it would take longer than it saves.
+need_unoptimised_tool() { CARGO_PROFILE_DEV_DEBUG=false need_tool "$1" "$2" --debug; }
+
 # project_files: lists the files of the project, also in a copy without git.
 project_files() {
     find . \( -name .git -o -name target -o -name node_modules -o -path ./tests/fuzz/corpus -o -path ./tests/fuzz/artifacts \) -prune -o ! -type d -printf '%P\n'

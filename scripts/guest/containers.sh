@@ -20,7 +20,7 @@ has_capabilities() { grep -x "CapEff:.0*$2" "/proc/$(podman inspect --format '{{
 
 # The guest's own podman-compose is too old, and only provides the libraries.
 install_image() {
-    install target/lab/podman-compose /usr/local/sbin &&
+    install target/lab/compose/usr/lib/python3/dist-packages/podman_compose.py /usr/local/sbin/podman-compose &&
         cp "${packages:?}"/{lvsd-1.0.0-amd64.oci.tar,compose.yml} /root &&
         sed -i 's/lvsd:1.1.0/lvsd:1.0.0/' /root/compose.yml &&
         on_machine "$(commands docs/guides/containers.md '# Running lvsd')" &&

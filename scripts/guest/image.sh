@@ -91,18 +91,23 @@ select_suite() {
     fi
 }
 
+# extract_packages SUITE DIRECTORY PACKAGE...: creates the directory with the files of these packages from a suite of Debian.
+extract_packages() {
+    local apt=$PWD/$2.new package
+    rm -rf "$apt"
+    select_suite "$1" "$apt"
+    (cd "$apt" && apt-get "${SUITE_OPTIONS[@]}" download -q "${@:3}" >log 2>&1) || die "cannot download ${*:3} of $1: $(tail -n 5 "$apt/log")"
+    for package in "$apt"/*.deb; do dpkg-deb -x "$package" "$apt/files"; done
+    mv "$apt/files" "$2"
+    rm -rf "$apt"
+}
+
 # prepare_oldest_nft: extracts nft 0.9.8 of Debian 11 to target/lab/oldest-nft, where scripts/guest/tests finds it.
 prepare_oldest_nft() {
-    local apt=$PWD/target/oldest-nft.new package
     [ ! -d target/lab/oldest-nft ] || return 0
-    rm -rf "$apt"
-    select_suite bullseye "$apt"
-    (cd "$apt" && apt-get "${SUITE_OPTIONS[@]}" download -q nftables libnftables1 >log 2>&1) ||
-        die "cannot download the oldest nft: $(tail -n 5 "$apt/log")"
-    for package in "$apt"/*.deb; do dpkg-deb -x "$package" "$apt/files"; done
-    mv "$apt/files" target/lab/oldest-nft
+    extract_packages bullseye target/lab/oldest-nft nftables libnftables1
     # The archive for the guests lacks the program.
-    rm -rf "$apt" target/test-files
+    rm -rf target/test-files
 }
 
 # download_kernel PACKAGE SUITE: downloads the packages of a kernel to $CACHE/apt.
