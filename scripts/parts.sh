@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016,SC2034 # `stage` expands its command, and scripts/test uses the lists
 
 # Each of these should take at most 15 minutes on two slow processors.
-PARTS=(upgrade cluster operations director races linux-6.12 campaign-{1,2,3} programs environments packages)
+PARTS=(upgrade cluster operations director races linux-6.12 campaign-{1,2,3} programs environments packages-{1,2})
 
 # Each of these should take at most an hour. They run in this order, since the tutorial replaces target/debug/lvsd with an unoptimised
 # program, which is too slow for packet tests.
@@ -65,7 +65,7 @@ run_part() {
         installation
         ;;
     environments) stage "environments" 10 1000 test_in_other_environments ;;
-    packages) packages ;;
+    packages-*) packages "${1#*-}" ;;
     # Only `--long` has the other parts.
     lints) stage "lints" 4 400 'env --unset=RUSTC_WORKSPACE_WRAPPER scripts/check' ;;
     core) core_stages ;;
@@ -114,7 +114,7 @@ other_programs() { stage "tests with other programs" 2 60 test_with_other_progra
 tour() { stage "tour of the demo" 2 120 tests/tour; }
 installation() { stage "installation of the last commit" 4 250 install_commit; }
 release() { stage "preparing and publishing a release" 1 30 tests/release; }
-packages() { stage "packages" 25 2800 'note_failed_checks tests/packages'; }
+packages() { stage "packages-$1" 14 1500 "note_failed_checks tests/packages $1"; }
 
 test_with_other_programs() {
     need_packages chromium chromium-driver haproxy pacemaker-cli-utils prometheus-alertmanager \

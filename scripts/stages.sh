@@ -49,14 +49,14 @@ finish_background() {
     background=()
 }
 
-# note_failed_checks SCRIPT: runs a test that uses scripts/guest/checks.sh. For the summary, it notes each failed check with the start of its
+# note_failed_checks COMMAND...: runs a test that uses scripts/guest/checks.sh. For the summary, it notes each failed check with the start of its
 # output, or else the last lines of the test.
 note_failed_checks() {
     local log=$results/checks.$BASHPID
-    "$1" 2>&1 | tee "$log" && return
+    "$@" 2>&1 | tee "$log" && return
     {
         { grep -a -A 6 '^FAILED ' "$log" || tail -n 6 "$log"; } | cut -c 1-200
-        echo "failed; repeat it with: $1"
+        echo "failed; repeat it with: $*"
     } >>"$results/failures"
     return 1
 }
