@@ -6,6 +6,6 @@ directors:
     witness:
       lvsd_witness: true
   vars:
-    lvsd_package: lvsd_0.4.0-1_amd64.deb
+    lvsd_package: lvsd_0.5.0-1_amd64.deb
     lvsd_config: lvsd.toml
     lvsd_authkeys: authkeys

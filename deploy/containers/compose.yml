@@ -2,7 +2,7 @@
 services:
   lvsd:
     container_name: lvsd
-    image: lvsd:0.4.0
+    image: lvsd:0.5.0
     # You load the image from a file. An image with this name in a registry is somebody else's.
     pull_policy: never
     restart: always

@@ -20,7 +20,7 @@ spec:
     seLinuxOptions: { type: spc_t }
   containers:
     - name: lvsd
-      image: lvsd:0.4.0
+      image: lvsd:0.5.0
       # You load the image from a file. An image with this name in a registry is somebody else's.
       imagePullPolicy: Never
       # There is no limit: a throttled container would send its heartbeats late.
