@@ -7,11 +7,9 @@ mod literals;
 mod runbooks;
 
 use std::fmt::Write as _;
-use std::{env, fs};
 
 use regex::Regex;
 
-use crate::root;
 use literals::{Literal, literals, sources};
 
 /// The messages of one kind.
