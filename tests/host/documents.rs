@@ -117,6 +117,26 @@ fn each_recipe_shows_its_current_file() {
     assert!(count >= 8, "only {count} copies were found");
 }
 
+/// The test of the import renews the expected result, and the manual has to follow it.
+#[test]
+fn the_example_of_keepalived_shows_what_the_import_writes() {
+    const FILES: [&str; 4] =
+        ["files/lb1.conf", "files/common/vrrp.conf", "files/common/services.conf", "keepalived-pair.toml"];
+    let files = FILES.map(|name| fs::read_to_string(root().join("tests/import").join(name)).unwrap());
+    let page = fs::read_to_string(root().join("docs/migration/keepalived.md")).unwrap();
+    let block = Regex::new(r"(?s)```text\n(.*?)\n```\n").unwrap();
+    let mut count = 0;
+    for (_, [excerpt]) in block.captures_iter(&page).map(|it| it.extract()) {
+        // The page writes out an `include`, so one excerpt can have paragraphs of several files.
+        for paragraph in excerpt.split("\n\n") {
+            let lines = format!("{paragraph}\n");
+            assert!(files.iter().any(|file| file.contains(&lines)), "tests/import lacks:\n{lines}");
+        }
+        count += 1;
+    }
+    assert!(count >= 4, "only {count} excerpts were found");
+}
+
 /// Examples are the `toml` blocks, and the here-documents that write a `.toml` file. Mark a block of single keys as `text`.
 #[test]
 fn each_example_is_valid_without_warnings() {
