@@ -15,7 +15,7 @@ use harness::network::Node;
 use harness::repetitions;
 use harness::responder::Responder;
 use harness::three_directors::{
-    BOTH_WAYS, CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, with_witness, without_third,
+    BOTH_WAYS, CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, drop_packets, with_witness, without_third,
 };
 use harness::wait::{TIMEOUT, throughout, until};
 use lvsd::status::Health;
@@ -174,7 +174,7 @@ fn a_pair_with_a_witness_survives_the_loss_of_one() {
     Combined::start(&with_witness(), 3, 2).lose_the_owner();
 }
 
-/// Only the router is left to show that the owner's network works: the heartbeats use IPv4, and the owner is the other realserver.
+/// Only the router is left to show that the owner's network works: the witness ignores probes there, and the owner is the other realserver.
 #[test]
 fn the_clients_of_a_dead_machine_get_a_reset_if_the_owner_is_the_only_other_realserver() {
     let combined = Combined::start(&with_witness(), 3, 2);
@@ -182,6 +182,7 @@ fn the_clients_of_a_dead_machine_get_a_reset_if_the_owner_is_the_only_other_real
     let mut waiting = connection_to(&cluster.client, SERVICES[1], NAMES[1]);
     let mut other = connection_to(&cluster.client, SERVICES[1], NAMES[0]);
 
+    drop_packets(&cluster.nodes[2], "input", "ip daddr 192.168.71.23 meta l4proto tcp");
     cluster.cut_off(1);
     let end = waiting.wait_for_end(TIMEOUT).map_err(|error| error.kind());
     assert_eq!(end, Err(io::ErrorKind::ConnectionReset));

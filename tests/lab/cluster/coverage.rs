@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use harness::client::Connection;
+use harness::responder::Responder;
 use harness::three_directors::{ThreeDirectors, VIPS, accept_all, drop_packets, with_witness};
 use harness::wait::{throughout, until};
 use lvsd::status::Health;
@@ -246,6 +247,25 @@ fn realservers_that_die_for_everybody_move_nothing_and_end_their_connections() {
     println!("the reset came {waited:#} after the event");
     until("the standby follows", || cluster.has_event(1, "connections_expired", "192.168.71.222"));
     throughout(SETTLING, "the VIP stays", || cluster.has_vip(0));
+}
+
+/// The heartbeats use IPv4, so the owner knows no other IPv6 address in that network.
+#[test]
+fn the_clients_of_the_only_realserver_with_ipv6_get_a_reset() {
+    const VIP6: &str = "fd00:71::205";
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    let realserver = cluster.add_host("rs1", 220).gateway(VIP6);
+    let _responder = Responder::start(&realserver, ["[fd00:71::220]:80"]);
+    let vips = VIPS.replace("/24\"]", &format!("/24\", '{VIP6}/64']"));
+    let keys =
+        format!("address = '{VIP6}'\nport = 80\nforward = 'nat'\nmonitor = {{ type = 'tcp', {FAST} }}");
+    let service = service("http", &keys, &["'fd00:71::220'".to_owned()]);
+    cluster.start_with(&[with_witness(), vips, service].concat());
+    cluster.until_settled();
+
+    let reset = time_of_reset(connection_to(&cluster.client, &format!("[{VIP6}]:80"), "rs1"));
+    realserver.eth(0).cut();
+    reset.join().unwrap();
 }
 
 #[test]

@@ -155,7 +155,7 @@ impl Checks {
             target.is_local = own_addresses.contains(&target.address.ip());
         }
         let is_remote = |address: IpAddr| !own_addresses.contains(&address) && !address.is_loopback();
-        let mut hosts: Vec<_> = neighbours(config).collect();
+        let mut hosts = neighbours(config, kernel);
         let mut servers = config.services.iter().flat_map(VirtualService::servers);
         if servers.any(|(endpoint, _)| !is_remote(endpoint.address())) {
             let hops: Vec<_> = REMOTE.into_iter().filter_map(|to| next_hop(to, None)).collect();

@@ -9,6 +9,7 @@
 
 mod connectivity;
 mod draining;
+mod neighbours;
 mod paths;
 mod targets;
 #[cfg(test)]
@@ -32,8 +33,9 @@ use super::overrides::{InForce, Overrides};
 use targets::is_checked;
 
 pub(super) use connectivity::share;
+pub(crate) use neighbours::{neighbours, routers};
 pub use targets::{Key, PathMonitors, monitors, vip_monitors};
-pub(crate) use targets::{neighbours, path_destination, routers, targets};
+pub(crate) use targets::{path_destination, targets};
 
 /// The health that is saved for the next daemon, by service and realserver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! What a configuration requires to be checked.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +9,8 @@ use std::time::Duration;
 use config::{
     Cluster, Config, Dependency, Name, Realserver, Vip, VipMonitor, VirtualService, describe_monitor,
 };
-use healthcheck::{Check, CheckTiming, Monitor, Neighbour, Origin, Target, Via};
+use healthcheck::{Check, CheckTiming, Monitor, Origin, Target, Via};
 use ipvs::{Endpoint, Forward, Protocol};
-use kernel::KernelState;
-use kernel::host::NextHop;
 use support::object::Object;
 
 use super::HealthTracker;
@@ -187,57 +185,8 @@ fn ping_hosts(config: &Config) -> BTreeSet<IpAddr> {
     hosts
 }
 
-/// The hosts beside the realservers whose answers show that this director's network works: fallbacks, other nodes and ping hosts.
-pub(crate) fn neighbours(config: &Config) -> impl Iterator<Item = Neighbour> {
-    let fallbacks =
-        config.services.iter().filter_map(|service| Some(SocketAddr::from(service.fallback?.endpoint)));
-    // A firewall may let only one of both pass, so a fallback gets a connection and a ping. Port 0 stands for a ping.
-    let mut hosts: BTreeSet<_> =
-        fallbacks.flat_map(|fallback| [fallback, SocketAddr::new(fallback.ip(), 0)]).collect();
-    if let Some(cluster) = &config.cluster {
-        let links = cluster.nodes.iter().flat_map(|node| &node.links);
-        hosts.extend(links.map(|address| SocketAddr::new(*address, cluster.port)));
-        if let Some(ping) = &cluster.ping {
-            hosts.extend(ping.hosts.iter().map(|address| SocketAddr::new(*address, 0)));
-        }
-    }
-    let tcp = Arc::new(Monitor { check: Check::Tcp, ..ping() });
-    let ping = Arc::new(ping());
-    hosts.into_iter().map(move |address| {
-        let monitor = if address.port() == 0 { &ping } else { &tcp };
-        Neighbour { address, monitor: Arc::clone(monitor), network: address.ip() }
-    })
-}
-
-/// The default routers, as neighbours for all networks of their interfaces.
-///
-/// A realserver on this director says nothing about the network. If the service's only other realserver dies, no host may be left to confirm
-/// that, and its clients would never get the local one. A router can have a link-local address, or one of the other address family.
-#[must_use]
-pub(crate) fn routers(hops: &[NextHop], kernel: &KernelState) -> Vec<Neighbour> {
-    let monitor = Arc::new(ping());
-    let mut routers = Vec::new();
-    for hop in hops {
-        let address = match hop.gateway {
-            Some(IpAddr::V6(gateway)) if gateway.is_unicast_link_local() => {
-                SocketAddrV6::new(gateway, 0, 0, hop.interface).into()
-            }
-            Some(gateway) => SocketAddr::new(gateway, 0),
-            None => continue,
-        };
-        let interface = kernel.interface(hop.interface);
-        let on_interface = kernel.addresses.iter().filter(|own| Some(&own.interface) == interface);
-        // The VIPs of a network must not multiply its probes.
-        let networks: BTreeMap<_, _> = on_interface.map(|own| (own.net.trunc(), own.net.addr())).collect();
-        for network in networks.into_values() {
-            routers.push(Neighbour { address, monitor: Arc::clone(&monitor), network });
-        }
-    }
-    routers
-}
-
 /// The monitor of hosts that services or the cluster depend on.
-fn ping() -> Monitor {
+pub(super) fn ping() -> Monitor {
     let second = Duration::from_secs(1);
     Monitor {
         check: Check::Ping,
